@@ -23,7 +23,7 @@ const EVICTION_DELAY: Duration = Duration::from_millis(1_500);
 
 /// Asks for the ring, then all nodes for their status.
 pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStatus, Answer> {
-    let request = RequestInfo { verb, key: None, level: None };
+    let request = RequestInfo::of(verb);
     let members = session.members(verb).await?;
     let (ring, view) = (only_ring(&members), members.all);
     let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };

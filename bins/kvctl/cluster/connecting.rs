@@ -91,8 +91,7 @@ async fn attempt(
 }
 
 fn not_connected(error: &ClientError, endpoints: &Endpoints) -> Answer {
-    let request = RequestInfo { verb: "connect", key: None, level: None };
-    let mut answer = failure::answer(request, error, &Names::default(), &Vec::new());
+    let mut answer = failure::answer(RequestInfo::of("connect"), error, &Names::default(), &Vec::new());
     answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);
     answer
 }
@@ -155,7 +154,7 @@ mod tests {
         let trail = Trail { attempts: vec![Attempt { addr: "h:1".into(), node: None, fate }], receipt: None };
         let error = ClientError::NotConnected { trail: Box::new(trail) };
         assert!(!may_be_starting(&error));
-        let request = RequestInfo { verb: "connect", key: None, level: None };
+        let request = RequestInfo::of("connect");
         let note = failure::answer(request, &error, &Names::default(), &Vec::new()).note;
         assert!(
             note.contains("it speaks 1 to 10") && note.contains("the `kvctl` of the node's release"),
@@ -171,7 +170,7 @@ mod tests {
             let trail = Trail { attempts: vec![Attempt { addr, node: None, fate }], receipt: None };
             let error = ClientError::NotConnected { trail: Box::new(trail) };
             assert_eq!(may_be_starting(&error), is_failure);
-            let request = RequestInfo { verb: "connect", key: None, level: None };
+            let request = RequestInfo::of("connect");
             let note = failure::answer(request, &error, &Names::default(), &Vec::new()).note;
             assert_eq!(
                 (note.contains("name server"), note.matches("the cause").count()),

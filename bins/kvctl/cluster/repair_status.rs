@@ -12,20 +12,11 @@ use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::failure::RequestInfo;
 
-/// A node's answer about its copies.
-#[derive(Clone, Debug, PartialEq)]
-pub enum RepairReply {
-    /// The repair status.
-    View(RepairView),
-    /// It did not answer in time.
-    NoAnswer,
-}
-
 /// The answers of all nodes, and their sum.
 pub struct RepairStatus {
     pub cluster: ClusterStatus,
-    /// The reply of each node, in the order of the ring's nodes.
-    pub replies: Vec<RepairReply>,
+    /// The reply of each node, in the order of the ring's nodes; `None` if it did not answer in time.
+    pub replies: Vec<Option<RepairView>>,
     /// The sum of the views.
     pub total: RepairView,
 }
@@ -34,20 +25,14 @@ impl RepairStatus {
     /// Asks all nodes. With [`Round::Now`] they start to compare their copies.
     pub async fn gather(session: &Session, round: Round) -> Result<RepairStatus, Answer> {
         let cluster = gather(session, "repair").await?;
-        let ask = |client: Client, _, options| async move {
-            client.repair(round, &options).await.map(|reply| RepairReply::View(reply.value))
-        };
-        let request = RequestInfo { verb: "repair", key: None, level: None };
-        let replies = session.call(request, ask_each(session, &cluster.view, ask)).await?.into_iter();
-        Ok(RepairStatus::of(cluster, replies.map(|reply| reply.unwrap_or(RepairReply::NoAnswer)).collect()))
+        let ask = |client: Client, _, options| async move { Ok(client.repair(round, &options).await?.value) };
+        let replies = session.call(RequestInfo::of("repair"), ask_each(session, &cluster.view, ask)).await?;
+        Ok(RepairStatus::of(cluster, replies))
     }
 
     /// Sums up the replies.
-    pub fn of(cluster: ClusterStatus, replies: Vec<RepairReply>) -> RepairStatus {
-        let total = total_repair(replies.iter().filter_map(|reply| match reply {
-            RepairReply::View(view) => Some(view),
-            RepairReply::NoAnswer => None,
-        }));
+    pub fn of(cluster: ClusterStatus, replies: Vec<Option<RepairView>>) -> RepairStatus {
+        let total = total_repair(replies.iter().flatten());
         RepairStatus { cluster, replies, total }
     }
 
@@ -83,10 +68,8 @@ impl RepairStatus {
     }
 
     fn views(&self) -> impl Iterator<Item = (NodeId, &RepairView)> {
-        self.cluster.view.nodes.iter().zip(&self.replies).filter_map(|(node, reply)| match reply {
-            RepairReply::View(view) => Some((node.node, view)),
-            RepairReply::NoAnswer => None,
-        })
+        let replies = self.cluster.view.nodes.iter().zip(&self.replies);
+        replies.filter_map(|(node, reply)| Some((node.node, reply.as_ref()?)))
     }
 
     /// When each node answered, by its own clock.

@@ -92,8 +92,7 @@ impl Session {
     /// The current members, by data centre. A failure is reported as one of `verb`.
     pub async fn members(&self, verb: &'static str) -> Result<Datacenters, Answer> {
         let options = Options::default().deadline(self.timeout);
-        let request = RequestInfo { verb, key: None, level: None };
-        Ok(self.call(request, self.client.datacenters(&options)).await?.value)
+        Ok(self.call(RequestInfo::of(verb), self.client.datacenters(&options)).await?.value)
     }
 
     /// The agreed topology; `None` without an answer.

@@ -14,7 +14,7 @@ pub async fn keyspaces(session: &Session, verb: &'static str) -> Result<BTreeMap
     let status = match session.client.status(&Options::default().deadline(session.timeout)).await {
         Ok(reply) => reply.value,
         Err(ClientError::Rejected { reason: Refusal::Denied { .. }, .. }) => return Ok(BTreeMap::new()),
-        Err(error) => return Err(session.failed(RequestInfo { verb, key: None, level: None }, &error).await),
+        Err(error) => return Err(session.failed(RequestInfo::of(verb), &error).await),
     };
     Ok(status.databases.into_iter().map(|(name, number)| (number, name)).collect())
 }

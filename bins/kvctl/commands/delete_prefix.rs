@@ -135,7 +135,7 @@ impl Job<'_> {
         let explanation = match failure {
             _ if is_interrupted => None,
             Some(Failure { error, verb, .. }) => {
-                Some(self.session.explain(RequestInfo { verb, key: None, level: None }, &error).await)
+                Some(self.session.explain(RequestInfo::of(verb), &error).await)
             }
             None => return Ok(deletion.counts().keys),
         };

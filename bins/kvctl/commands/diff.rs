@@ -65,14 +65,13 @@ pub async fn diff(session: &Session, args: &Diff) -> Result<Answer, Answer> {
     }
     let options = Options::default().deadline(session.timeout);
     let pair = Pair { client: session.client.clone(), nodes, options };
-    let request = RequestInfo { verb: "diff", key: None, level: None };
     let cluster = gather(session, "diff").await?;
     let common = common(&cluster, nodes, args.keyspace.as_deref());
     if common.is_empty() {
         return Err(rejected("the two nodes have no partition in common, so there is nothing to compare"));
     }
     let names = Names::of(&cluster.view);
-    Ok(render(args, &names, &session.call(request, pair.find(common, &names)).await?))
+    Ok(render(args, &names, &session.call(RequestInfo::of("diff"), pair.find(common, &names)).await?))
 }
 
 /// The buckets of which both nodes are replicas.

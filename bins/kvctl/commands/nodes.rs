@@ -151,7 +151,7 @@ pub async fn ring(session: &Session, args: &Ring, terminal: Option<Terminal>) ->
     args.node.as_deref().map(|name| session.node(name)).transpose()?;
     let cluster = gather(session, "ring").await?;
     let note = cluster.progress().map(|progress| format!("kvctl: these are the shares after {progress}\n"));
-    let request = RequestInfo { verb: "ring", key: None, level: None };
+    let request = RequestInfo::of("ring");
     let answer = if session.names.datacenters.is_empty() {
         render_ring(&cluster.view, args, terminal)
     } else {

@@ -12,7 +12,7 @@ use quorate_wire::{Aside, DifferingReplica, KeyspaceRepair, RepairView, RingKeys
 use serde_json::{Value, json};
 
 use crate::cli::{RepairCopies, TIMEOUT};
-use crate::cluster::repair_status::{RepairReply, RepairStatus};
+use crate::cluster::repair_status::RepairStatus;
 use crate::cluster::session::{Session, rejected};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
@@ -140,10 +140,7 @@ fn render(copies: &RepairStatus, names: &Names, only: Option<&str>) -> Answer {
 /// The nodes without a repair status, and why.
 fn without_status(copies: &RepairStatus) -> impl Iterator<Item = (&str, &'static str)> {
     let nodes = copies.cluster.view.nodes.iter().zip(&copies.replies);
-    nodes.filter_map(|(node, replies)| match replies {
-        RepairReply::View(_) => None,
-        RepairReply::NoAnswer => Some((&*node.name, "did not answer")),
-    })
+    nodes.filter(|(_, reply)| reply.is_none()).map(|(node, _)| (&*node.name, "did not answer"))
 }
 
 fn keyspace_text(

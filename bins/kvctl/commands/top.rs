@@ -21,7 +21,7 @@ use crate::output::text::wall_ms;
 use frame::{Controls, Sample};
 use full_screen::{FullScreen, Input};
 
-const REQUEST: RequestInfo<'static> = RequestInfo { verb: "top", key: None, level: None };
+const REQUEST: RequestInfo<'static> = RequestInfo::of("top");
 
 /// Shows samples until `q`; without a terminal or with `--count`, prints them one after the other.
 pub fn run(args: &Top, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {

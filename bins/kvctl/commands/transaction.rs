@@ -61,7 +61,7 @@ pub async fn txn(session: &Session, args: &Txn) -> Result<Answer, Answer> {
 
 /// No lower level helps, and a repeat could be made twice.
 async fn failed(session: &Session, error: &ClientError) -> Answer {
-    let explanation = session.explain(RequestInfo { verb: VERB, key: None, level: None }, error).await;
+    let explanation = session.explain(RequestInfo::of(VERB), error).await;
     let advice = match error {
         _ if error.data_state() == DataState::Unknown => {
             "reading its keys: all writes are made or none. Repeat it only if they would make a condition false"

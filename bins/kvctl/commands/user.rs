@@ -23,7 +23,7 @@ use crate::output::answer::{Abort, Answer};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::files::{self, refused};
-use crate::output::table::{self};
+use crate::output::table::Table;
 
 /// A generated secret has 160 random bits.
 const SECRET_BYTES: usize = 20;
@@ -163,8 +163,8 @@ impl Wanted<'_> {
 }
 
 async fn shared_users(global: &Global, here: &Path) -> Result<(Session, Option<UserRecords>), Answer> {
-    let (session, request) =
-        (Session::open(global, here).await?, RequestInfo { verb: "user list", key: None, level: None });
+    let session = Session::open(global, here).await?;
+    let request = RequestInfo::of("user list");
     let users = session.call(request, session.client.shared_users(&Options::default())).await?.value;
     Ok((session, users))
 }
@@ -173,7 +173,7 @@ async fn shared_users(global: &Global, here: &Path) -> Result<(Session, Option<U
 async fn change_cluster(session: &Session, change: &UserChange) -> Result<Answer, Answer> {
     let (verb, options) = (change.verb(), Options::default().deadline(CHANGE_TIMEOUT.max(session.timeout)));
     let call = session.client.change(Change::User(Box::new(change.clone())), &options);
-    let epoch = session.call(RequestInfo { verb, key: None, level: None }, call).await?.value.epoch;
+    let epoch = session.call(RequestInfo::of(verb), call).await?.value.epoch;
     let checks = session.view.iter().flat_map(|view| &view.nodes).map(|member| {
         let (client, name) = (session.client.clone(), member.name.clone());
         let options = Options::default().coordinator(member.node).without_retries();
@@ -206,7 +206,7 @@ pub(super) fn new_secret() -> Result<String, Answer> {
 fn list(users: &Users) -> Answer {
     let has = |user: &User, right| user.rights(None).contains(right);
     let mut table =
-        table::Table::default().left(&["user", "read", "write", "observe", "operate", "audit", "secrets"]);
+        Table::default().left(&["user", "read", "write", "observe", "operate", "audit", "secrets"]);
     let mut rows: Vec<Value> = Vec::new();
     for user in users.all() {
         let names = |names: &[String]| if names.is_empty() { "-".to_owned() } else { names.join(",") };

@@ -88,6 +88,6 @@ async fn failed(session: &Session, args: &Watch, error: &ClientError) -> Answer 
         (ClientError::Rejected { reason: Refusal::CursorForeign, .. }, Some(path)) => {
             cursor_file::refused(path, "belongs to a watch of another keyspace, key or prefix")
         }
-        _ => session.failed(RequestInfo { verb: "watch", key: None, level: None }, error).await,
+        _ => session.failed(RequestInfo::of("watch"), error).await,
     }
 }

@@ -25,6 +25,13 @@ pub struct RequestInfo<'a> {
     pub level: Option<Level>,
 }
 
+impl RequestInfo<'_> {
+    /// A request that has neither a key nor a level.
+    pub const fn of(verb: &'static str) -> Self {
+        RequestInfo { verb, key: None, level: None }
+    }
+}
+
 /// Nodes that are down according to another node: `n3 down 41s`.
 pub type Down = Vec<String>;
 

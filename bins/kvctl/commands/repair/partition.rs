@@ -35,7 +35,7 @@ pub(super) async fn repair(
         let bucket = BucketId { keyspace: keyspace.id, partition };
         let nodes = cluster.holders(keyspace, partition);
         let replicas = Replicas { session, options: &options, names: &names, bucket, nodes };
-        let request = RequestInfo { verb: "repair", key: None, level: None };
+        let request = RequestInfo::of("repair");
         let difference =
             session.call(request, replicas.repair(wait.saturating_sub(started.elapsed()))).await?;
         let nodes: Vec<_> = nodes.iter().map(|node| names.name(*node)).collect();

@@ -38,7 +38,7 @@ fn all_partitions_are_identical_as_of_the_oldest_comparison() {
     let mut views = [quarter(), quarter(), quarter(), quarter()];
     (views[1].pulled_records, views[1].pulled_bytes) = (3, 2_048);
     views[2].keyspaces[0].identical_ms = Some(NOW - 9_000);
-    let copies = RepairStatus::of(cluster(4, &[]), views.map(RepairReply::View).into());
+    let copies = RepairStatus::of(cluster(4, &[]), views.map(Some).into());
     let answer = shown(&copies);
     assert_eq!(
         answer.text,
@@ -54,10 +54,8 @@ fn a_partition_that_differs_is_named_with_its_node_and_with_what_is_not_purged_y
     differing.pulls = 1;
     differing.keyspaces[0].dead = 812_004;
     differing.keyspaces[0].dead_since_ms = Some(NOW - 60_000);
-    let copies = RepairStatus::of(
-        cluster(4, &[]),
-        [quarter(), differing, quarter(), quarter()].map(RepairReply::View).into(),
-    );
+    let copies =
+        RepairStatus::of(cluster(4, &[]), [quarter(), differing, quarter(), quarter()].map(Some).into());
     let answer = shown(&copies);
     assert_eq!(
         answer.text,
@@ -74,9 +72,8 @@ fn a_partition_that_differs_is_named_with_its_node_and_with_what_is_not_purged_y
 
 #[test]
 fn a_node_that_is_down_is_named_with_what_it_holds_back_and_one_that_does_not_answer_as_such() {
-    let mut replies =
-        vec![RepairReply::View(with_difference("n3", 1_000)), RepairReply::NoAnswer, RepairReply::NoAnswer];
-    replies.push(RepairReply::View(quarter()));
+    let mut replies = vec![Some(with_difference("n3", 1_000)), None, None];
+    replies.push(Some(quarter()));
     let answer = shown(&RepairStatus::of(cluster(4, &[3]), replies));
     let lines: Vec<&str> = answer.text.lines().collect();
     assert_eq!(lines[0], "default: 1,048 of 4,096 partitions identical on all 3 replicas, as of 8s ago");
@@ -96,7 +93,7 @@ fn copies_are_identical_since_a_moment_when_all_were_compared_after_it() {
     let of = |as_of: u64| {
         let mut views = [quarter(), quarter(), quarter(), quarter()];
         views[3].keyspaces[0].identical_ms = Some(as_of);
-        RepairStatus::of(cluster(4, &[]), views.map(RepairReply::View).into())
+        RepairStatus::of(cluster(4, &[]), views.map(Some).into())
     };
     let mut since = of(NOW).clocks().into_keys().map(|node| (node, NOW - 8_000)).collect();
     assert!(of(NOW - 8_000).are_identical_since(&since, None));

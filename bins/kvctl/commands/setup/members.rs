@@ -68,7 +68,7 @@ pub(super) fn change_cluster(
     let exit = runtime()?.block_on(Box::pin(async {
         let wait_max = cli.has_timeout.then_some(global.timeout);
         let session = Session { wait_max, ..Session::open(&global, Path::new("")).await? };
-        let request = RequestInfo { verb: "setup", key: None, level: None };
+        let request = RequestInfo::of("setup");
         let view = session.call(request, session.client.topology(&Options::default())).await?.value.topology;
         if view.lineage.is_empty() {
             return Err(Abort::from(refused(

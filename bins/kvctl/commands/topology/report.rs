@@ -33,7 +33,7 @@ pub(super) struct AdminSession<'a> {
 impl<'a> AdminSession<'a> {
     pub(super) fn new(session: &'a Session, verb: &'static str, asked: &AskedNode) -> Result<Self, Answer> {
         let coordinator = asked.coordinator.as_deref().map(|name| session.node(name)).transpose()?;
-        Ok(AdminSession { session, request: RequestInfo { verb, key: None, level: None }, coordinator })
+        Ok(AdminSession { session, request: RequestInfo::of(verb), coordinator })
     }
 
     pub(super) fn options(&self, timeout: Duration) -> Options {
