@@ -92,10 +92,8 @@ fn with_advice(mut error: clap::Error, grammar: &Command, words: &[OsString]) ->
         && let Some(ours) = advice()
     {
         error.remove(ContextKind::SuggestedSubcommand);
-        error.insert(
-            ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![format!("try `kvctl {ours}`").into()]),
-        );
+        let suggestion = ContextValue::StyledStrs(vec![format!("try `kvctl {ours}`").into()]);
+        error.insert(ContextKind::Suggested, suggestion);
     }
     error
 }

@@ -25,7 +25,6 @@ pub enum SimVerb {
 #[derive(Args, Debug)]
 pub struct SimRun {
     /// A scenario (`kvctl sim list`) or a plan file [default: random faults and requests]
-    #[arg(value_name = "SCENARIO")]
     pub scenario: Option<String>,
     /// Run this seed
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]

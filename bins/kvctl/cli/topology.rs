@@ -102,7 +102,6 @@ pub enum TopologyVerb {
     /// Gives the copies, capacity and zone of a member to a new node; start that node afterwards
     Replace {
         /// The member
-        #[arg(value_name = "NODE")]
         node: String,
         /// The name of the new node
         #[arg(long, value_name = "NEW")]
@@ -209,7 +208,6 @@ pub enum KeyspaceVerb {
     #[command(mut_arg("force", |flag| flag.help("Drop it even if it is protected")))]
     Drop {
         /// The keyspace
-        #[arg(value_name = "NAME")]
         name: String,
         #[command(flatten)]
         how: ChangeArgs,
@@ -220,7 +218,6 @@ pub enum KeyspaceVerb {
 #[derive(Args, Debug)]
 pub struct KeyspaceChange {
     /// The keyspace
-    #[arg(value_name = "NAME")]
     pub name: String,
     #[command(flatten)]
     pub settings: KeyspaceFlags,

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
 use quorate_client::{Credentials, TlsFileError};
-use quorate_config::{Config, Origin, RespListeners, TlsMode, default_file};
+use quorate_config::{Config, RespListeners, TlsMode, default_file};
 use quorate_server::read_secret;
 use quorate_types::{ClusterId, NodeId, host_and_port};
 
@@ -55,35 +55,24 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
     let quotes = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}');
     let named =
         || global.endpoints.iter().map(|addr| addr.trim_matches(quotes)).filter(|addr| !addr.is_empty());
+    let without_file = |addrs, source: &str| {
+        let (source, credentials) = (source.to_owned(), credentials(global, None)?);
+        Ok(Endpoints { addrs, cluster: None, source, credentials, redis: vec![], is_sample: false })
+    };
     if named().next().is_some() {
         // A URL is no endpoint, and the error repeats it.
         let addrs = named().map(|addr| with_port(&without_password(addr))).collect();
-        let (source, credentials) = ("--endpoints or KV_ENDPOINTS".to_owned(), credentials(global, None)?);
-        return Ok(Endpoints { addrs, cluster: None, source, credentials, redis: vec![], is_sample: false });
+        return without_file(addrs, "--endpoints or KV_ENDPOINTS");
     }
-    let file = config_file(global, here);
-    let Some(file) = file else {
-        let source = "the default, as there is no ./cluster.toml".to_owned();
-        return Ok(Endpoints {
-            addrs: vec![DEFAULT_ENDPOINT.to_owned()],
-            cluster: None,
-            source,
-            credentials: credentials(global, None)?,
-            redis: vec![],
-            is_sample: false,
-        });
+    let Some(file) = config_file(global, here) else {
+        return without_file(vec![DEFAULT_ENDPOINT.to_owned()], "the default, as there is no ./cluster.toml");
     };
     let config = Config::load(&file)?;
     // With seeds, a node learns the name from its cluster.
-    let is_named = config.has_member_list() || config.origin("cluster.name") != Origin::Default;
+    let listed = config.nodes.iter().map(|node| &node.addr);
     Ok(Endpoints {
-        addrs: config
-            .nodes
-            .iter()
-            .map(|node| node.addr.clone())
-            .chain(config.seeds().iter().cloned())
-            .collect(),
-        cluster: is_named.then(|| (config.cluster_id(), config.cluster.name.clone())),
+        addrs: listed.chain(config.seeds()).cloned().collect(),
+        cluster: config.stated_cluster_name().map(|name| (config.cluster_id(), name.to_owned())),
         source: file.display().to_string(),
         credentials: credentials(global, Some(&config))?,
         redis: config.nodes.iter().map(|node| (node.number(), node.resp_addr.clone())).collect(),

@@ -36,10 +36,7 @@ fn with_file(file: Option<PathBuf>, then: impl FnOnce(&Config) -> Answer) -> Ans
                     try:   name one, or `kvctl config print-default > cluster.toml`\n";
         return Answer::failure(Exit::Usage, json!({ "verb": "config", "result": "no_file" }), note);
     };
-    match Config::load(&file) {
-        Ok(config) => then(&config),
-        Err(error) => refused(&error),
-    }
+    Config::load(&file).map_or_else(Answer::from, |config| then(&config))
 }
 
 impl From<ConfigError> for Answer {
@@ -84,11 +81,8 @@ fn checked(config: &Config) -> Answer {
             "ok  {file}: members and keyspaces are those of the cluster at {}\n",
             config.seeds().join(", ")
         );
-        return Answer::new(
-            Exit::Ok,
-            text,
-            json!({ "verb": "config check", "result": "valid", "seeds": config.seeds() }),
-        );
+        let fields = json!({ "verb": "config check", "result": "valid", "seeds": config.seeds() });
+        return Answer::new(Exit::Ok, text, fields);
     }
     let topology = config.listed_topology();
     let specs =

@@ -159,13 +159,9 @@ fn print_banner(
         )?;
     }
     // Commands to paste. With fewer than three nodes none may fail.
-    let fault = match session
-        .names
-        .datacenters
-        .values()
-        .filter(|name| session.client.datacenter().as_ref() != Some(name))
-        .min()
-    {
+    let own = session.client.datacenter();
+    let others = session.names.datacenters.values().filter(|name| own.as_ref() != Some(name));
+    let fault = match others.min() {
         Some(far) => Some(format!("cut {far}")),
         None => cluster.names().get(2).map(|name| format!("kill {name}")),
     };

@@ -313,16 +313,14 @@ impl Exporter<'_> {
         match Parts::new(&transactions, key, head.kind, write).export().await {
             Ok(has_changed) => Ok(has_changed),
             Err(Stopped::Write(error)) => Err(error.into()),
-            Err(Stopped::Read(Failure::Cluster(error))) => Err(self
-                .session
-                .failed(RequestInfo { verb: "export", key: Some(key), level: None }, &error)
-                .await
-                .into()),
+            Err(Stopped::Read(Failure::Cluster(error))) => {
+                let request = RequestInfo { verb: "export", key: Some(key), level: None };
+                Err(self.session.failed(request, &error).await.into())
+            }
             Err(Stopped::Read(Failure::Rejected(why))) => {
                 let why = format!("can't read key {}: {why}", quoted_key(key));
-                Err(Problem::new(Exit::Corrupt, why, "restore or delete that key")
-                    .answer("export", "the export is incomplete")
-                    .into())
+                let problem = Problem::new(Exit::Corrupt, why, "restore or delete that key");
+                Err(problem.answer("export", "the export is incomplete").into())
             }
         }
     }

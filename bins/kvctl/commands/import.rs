@@ -355,7 +355,7 @@ impl Importer<'_> {
         self.rejects.add(line, key, reason, text).map_err(|error| {
             let why = format!(
                 "record {line} is rejected, and {} can't be written: {error}",
-                self.rejects.path().display()
+                self.rejects.path.display()
             );
             Problem::new(
                 Exit::Files,
@@ -414,7 +414,7 @@ impl Importer<'_> {
         answer.json["records"] = json!({
             "imported": imported, "duplicates": duplicates, "existing": existing, "expired": expired, "deleted": deleted, "rejected": rejected,
         });
-        answer.json["rejects"] = json!((rejected > 0).then(|| self.rejects.path().to_string_lossy()));
+        answer.json["rejects"] = json!((rejected > 0).then(|| self.rejects.path.to_string_lossy()));
         let caveats = self.duplicates.caveat().into_iter().chain(self.collisions.caveat());
         answer.note.extend(caveats.map(|caveat| format!("kvctl: {caveat}\n")));
         answer.json["evicted_in_source"] = json!(evicted);

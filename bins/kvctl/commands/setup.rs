@@ -149,20 +149,17 @@ fn write_targets(dir: &Path, config: &Config) -> Result<(), Answer> {
 
 /// The commands that bring the files to `machines` and to Prometheus.
 fn next_steps(dir: &Path, machines: &[Machine]) -> String {
-    let install = |it: &Machine| {
-        format!(
-            "  kvctl setup bundle {} {} | ssh {} sudo kvctl setup install\n",
-            quoted(dir),
-            it.id,
-            it.bare_host()
-        )
+    let (install, copy) = (install_commands(dir, machines, ""), copy_to_prometheus(dir));
+    format!("Install the package on each new machine, and then run:\n{install}{copy}")
+}
+
+/// One line for each of `machines`, with the command that makes its bundle with `flags` and installs it there.
+fn install_commands(dir: &Path, machines: &[Machine], flags: &str) -> String {
+    let command = |machine: &Machine| {
+        let (dir, id, host) = (quoted(dir), &machine.id, machine.bare_host());
+        format!("  kvctl setup bundle {dir} {id}{flags} | ssh {host} sudo kvctl setup install\n")
     };
-    let commands: Vec<_> = machines.iter().map(install).collect();
-    format!(
-        "Install the package on each new machine, and then run:\n{}{}",
-        commands.concat(),
-        copy_to_prometheus(dir)
-    )
+    machines.iter().map(command).collect()
 }
 
 fn copy_to_prometheus(dir: &Path) -> String {

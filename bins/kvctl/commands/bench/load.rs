@@ -30,6 +30,13 @@ pub struct WorkerGroup {
     pub workers: usize,
 }
 
+impl WorkerGroup {
+    /// Lets the client choose the coordinator from now on. Returns whether the group was pinned to a node.
+    fn unpin(&mut self) -> bool {
+        self.unpinned.take().map(|options| (self.read, self.write) = options).is_some()
+    }
+}
+
 /// The settings that all workers share.
 pub struct Plan {
     keys: Keys,
@@ -188,10 +195,8 @@ impl Worker {
 
     /// Keys are divided among the workers round-robin.
     pub async fn run(mut self, work: Arc<Work>) {
-        if let Some(options) =
-            self.group.unpinned.take_if(|_| matches!(*work, Work::ReadBack { .. } | Work::CleanUp { .. }))
-        {
-            (self.group.read, self.group.write) = options;
+        if matches!(*work, Work::ReadBack { .. } | Work::CleanUp { .. }) {
+            self.group.unpin();
         }
         let (first, step) = self.place;
         for at in (first..work.operations().unwrap_or(u64::MAX)).step_by(step as usize) {
@@ -243,13 +248,8 @@ impl Worker {
     async fn perform(&mut self, op: Op, key: u64, overrides: Overrides) -> Result<&'static str, ClientError> {
         loop {
             let result = self.send(op, key, overrides).await;
-            match self
-                .group
-                .unpinned
-                .take_if(|_| matches!(result, Err(ClientError::UnknownCoordinator { .. })))
-            {
-                Some(options) => (self.group.read, self.group.write) = options,
-                None => return result,
+            if !(matches!(result, Err(ClientError::UnknownCoordinator { .. })) && self.group.unpin()) {
+                return result;
             }
         }
     }

@@ -198,18 +198,14 @@ fn checked(key: &Bytes) -> Key {
 
 /// The outcome of a failed request, by the state of the data after it.
 fn failed(error: &ClientError) -> Outcome {
-    match error {
-        ClientError::Unavailable { required, alive, .. } => {
-            Outcome::Unavailable { required: *required, alive: *alive }
-        }
+    match *error {
+        ClientError::Unavailable { required, alive, .. } => Outcome::Unavailable { required, alive },
         ClientError::Indeterminate { acked, required, version, .. } => {
-            Outcome::Indeterminate { acked: *acked, required: *required, version: *version }
+            Outcome::Indeterminate { acked, required, version }
         }
-        ClientError::ReadTimedOut { answered, required, .. } => {
-            Outcome::TimedOut { answered: *answered, required: *required }
-        }
-        other => match other.data_state() {
-            DataState::NothingSent | DataState::NotApplied => Outcome::Rejected { reason: other.to_string() },
+        ClientError::ReadTimedOut { answered, required, .. } => Outcome::TimedOut { answered, required },
+        _ => match error.data_state() {
+            DataState::NothingSent | DataState::NotApplied => Outcome::Rejected { reason: error.to_string() },
             DataState::NothingChanged => Outcome::TimedOut { answered: 0, required: 0 },
             DataState::Unknown => Outcome::Indeterminate { acked: 0, required: 0, version: None },
         },

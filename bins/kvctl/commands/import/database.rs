@@ -11,22 +11,19 @@ use crate::output::problem::Problem;
 /// The keyspace that `args` name, or else that of their database. If that is missing, it is created.
 pub(super) async fn keyspace(session: &mut Session, args: &Import) -> Result<Option<String>, Answer> {
     let refused =
-        |why: String, advice: String| Problem::refused(why, advice).answer("import", "nothing was written");
+        |why: &str, advice: &str| Problem::refused(why, advice).answer("import", "nothing was written");
     let number = match (&args.request.keyspace, args.db, Url::of(&args.source)) {
         (Some(_), ..) | (None, None, None) => return Ok(args.request.keyspace.clone()),
         (None, Some(number), _) => number,
-        (None, None, Some(url)) => url.database().ok_or_else(|| {
-            refused(
-                "the database of the URL is not a number".to_owned(),
-                "redis://HOST:PORT/NUMBER".to_owned(),
-            )
-        })?,
+        (None, None, Some(url)) => url
+            .database()
+            .ok_or_else(|| refused("the database of the URL is not a number", "redis://HOST:PORT/NUMBER"))?,
     };
     let mut all = databases::keyspaces(session, "import").await?;
     let Some(name) = all.remove(&number) else {
         let why = format!("the keyspace of database {number} is not known");
         let advice = format!("name it with -k; by default, `SELECT {number}` uses db{number}, up to db15");
-        return if number == 0 { Ok(None) } else { Err(refused(why, advice)) };
+        return if number == 0 { Ok(None) } else { Err(refused(&why, &advice)) };
     };
     if number == 0 || session.check_keyspace(&name).is_ok() {
         return Ok(Some(name));
@@ -45,8 +42,7 @@ pub(super) async fn keyspace(session: &mut Session, args: &Import) -> Result<Opt
     }
     let why =
         format!("the keyspace {name} of database {number} does not exist, and no Redis port has created it");
-    Err(refused(
-        why,
-        format!("send `SELECT {number}` as a user with `operate`, or `kvctl keyspace create {name}`"),
-    ))
+    let advice =
+        format!("send `SELECT {number}` as a user with `operate`, or `kvctl keyspace create {name}`");
+    Err(refused(&why, &advice))
 }

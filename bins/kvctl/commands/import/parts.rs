@@ -119,14 +119,10 @@ impl Importer<'_> {
         if !part.is_last {
             return Ok(None);
         }
-        let expires_at_ms = value.expires_at_ms.or(self
-            .args
-            .ttl
-            .and_then(|ttl| ttl.0)
-            .map(|ttl| wall_ms().saturating_add(ttl.as_millis() as u64)));
-        upload
-            .finish(if self.args.if_absent { "RENAMENX" } else { "RENAME" }, key, expires_at_ms)
-            .await
-            .map(Some)
+        let ttl = self.args.ttl.and_then(|ttl| ttl.0);
+        let expires_at_ms =
+            value.expires_at_ms.or(ttl.map(|ttl| wall_ms().saturating_add(ttl.as_millis() as u64)));
+        let rename = if self.args.if_absent { "RENAMENX" } else { "RENAME" };
+        upload.finish(rename, key, expires_at_ms).await.map(Some)
     }
 }

@@ -94,18 +94,10 @@ impl Url<'_> {
             gaps.push(format!("{why}; stop them, or import a snapshot"));
         }
         gaps.into_iter().try_for_each(|why| sink(0, Event::Incomplete(why)))?;
-        match evicted_keys(&after)
-            .zip(evicted_keys(&info))
-            .and_then(|(after, before)| after.checked_sub(before))
-        {
-            Some(evicted) => sink(0, Event::Evicted(evicted)),
-            None => sink(
-                0,
-                Event::Note(
-                    "the server's INFO does not tell whether it has evicted keys meanwhile".to_owned(),
-                ),
-            ),
-        }
+        let counts = evicted_keys(&after).zip(evicted_keys(&info));
+        let evicted = counts.and_then(|(after, before)| after.checked_sub(before));
+        let unknown = "the server's INFO does not tell whether it has evicted keys meanwhile";
+        sink(0, evicted.map_or_else(|| Event::Note(unknown.to_owned()), Event::Evicted))
     }
 
     fn credentials(&self) -> (Vec<u8>, Vec<u8>) {

@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_types::escape_controls;
 use serde::Serialize;
@@ -13,7 +13,7 @@ use crate::cli::key::to_text;
 use crate::output::files::Readers;
 
 pub(super) struct Rejects {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     file: Option<File>,
     pub(super) reasons: Reasons,
 }
@@ -32,25 +32,16 @@ impl Rejects {
     }
 
     pub(super) fn add(&mut self, line: u64, key: Option<&[u8]>, reason: &str, text: &str) -> io::Result<()> {
+        let mut options = OpenOptions::new();
+        options.write(true).create(true).truncate(true).mode(Readers::Owner as u32);
         let file = match &mut self.file {
             Some(file) => file,
-            none => none.insert(
-                OpenOptions::new()
-                    .write(true)
-                    .create(true)
-                    .truncate(true)
-                    .mode(Readers::Owner as u32)
-                    .open(&self.path)?,
-            ),
+            none => none.insert(options.open(&self.path)?),
         };
         let json = serde_json::to_string(&Rejected { line, key: key.map(to_text), reason, text })?;
         file.write_all((escape_controls(json) + "\n").as_bytes())?;
         self.reasons.add(line, key, reason);
         Ok(())
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.path
     }
 
     /// The lines for standard error; none without a rejected record.

@@ -30,21 +30,11 @@ pub(super) fn run(args: &CopyArgs) -> Result<Answer, Abort> {
     let config = init::create(to, &text, |to| {
         Ok(copied.iter().try_for_each(|(name, text)| files::replace(&to.join(name), text, Readers::Owner))?)
     })?;
+    let commands = super::install_commands(to, machines, " --restore NUMBER");
     let (cluster, to) = (&config.cluster.name, quoted(to));
-    let commands: Vec<_> = machines
-        .iter()
-        .map(|it| {
-            format!(
-                "  kvctl setup bundle {to} {} --restore NUMBER | ssh {} sudo kvctl setup install\n",
-                it.id,
-                it.bare_host()
-            )
-        })
-        .collect();
     let text = format!(
         "{to} has a copy of the cluster {cluster}, with its secrets, another CA and no nightly backup.\n\
-         Install the package on each machine, and then run, with a number from `kvctl backup list --from PLACE`:\n{}  . {to}/env; kvctl status\n",
-        commands.concat()
+         Install the package on each machine, and then run, with a number from `kvctl backup list --from PLACE`:\n{commands}  . {to}/env; kvctl status\n"
     );
     Ok(Answer::new(Exit::Ok, text, json!({ "verb": "setup copy", "cluster": cluster })))
 }
@@ -67,11 +57,8 @@ fn on_other_machines(CopyArgs { dir, machines, .. }: &CopyArgs) -> Result<String
     for (id, entry) in ids.iter().zip(list.entries().iter_mut()) {
         let machine = machines.iter().find(|machine| machine.id == *id);
         let machine = machine.ok_or_else(|| refused(&format!("{id} has no machine"), &advice))?;
-        if old
-            .nodes
-            .iter()
-            .any(|node| node.addr.to_ascii_lowercase().starts_with(&format!("{}:", machine.host)))
-        {
+        let host = format!("{}:", machine.host);
+        if old.nodes.iter().any(|node| node.addr.to_ascii_lowercase().starts_with(&host)) {
             return Err(refused(&format!("{} is a machine of the original", machine.host), &advice));
         }
         describe(machine, entry);

@@ -24,7 +24,7 @@ pub fn load(args: &Restore, cluster: &str, cli: &Cli, here: &Path, screen: &mut 
     let (unchanged, keyspace) = (failed(VERB, UNCHANGED), args.keyspace.as_deref());
     let restoration = Restoration { verb: VERB, args, cluster, archive: None, by_default: Existing::Refuse };
     if let Some(name) = &args.snapshot {
-        let (links, _) = connect(cli, here, &Nodes { only: Vec::new(), skip: Vec::new() })?;
+        let (links, _) = connect(cli, here, &Nodes::default())?;
         let contents = Contents::of_available(&links, name, keyspace).map_err(unchanged)?;
         return restoration.write(contents, &cli.global, here, screen);
     }
@@ -56,14 +56,15 @@ impl Restoration<'_> {
             let advice = format!("--keyspace with one of {}", names.join(", "));
             return Err(Problem::refused("--as is for one keyspace", advice).answer(verb, UNCHANGED).into());
         }
-        let (existing, incomplete) = match (args.if_absent, args.replace) {
-            (true, _) => (Existing::Keep, "some keys may be written; repeat the command"),
-            (false, true) => (Existing::Replace, "some keys may be written; repeat the command"),
-            (false, false) if self.by_default != Existing::Refuse => {
-                (self.by_default, "some keys may be written; repeat the command")
-            }
-            (false, false) => {
-                (self.by_default, "some keys may be written; repeat the command with --if-absent")
+        let existing = match (args.if_absent, args.replace) {
+            (true, _) => Existing::Keep,
+            (false, true) => Existing::Replace,
+            (false, false) => self.by_default,
+        };
+        let incomplete = match existing {
+            Existing::Refuse => "some keys may be written; repeat the command with --if-absent",
+            Existing::RefuseOverlap | Existing::Replace | Existing::Keep => {
+                "some keys may be written; repeat the command"
             }
         };
         let (mut warnings, mut lacks) = (contents.warnings(), Vec::new());
@@ -75,11 +76,9 @@ impl Restoration<'_> {
         write!(screen.err, "{}", notes(&warnings))?;
         if !lacks.is_empty() && !args.partial {
             let advice =
-                "start the nodes that have the snapshot; or --partial, which writes what the others have"
-                    .to_owned();
-            return Err(Problem { exit: Exit::Unavailable, errors: lacks, advice }
-                .answer(verb, UNCHANGED)
-                .into());
+                "start the nodes that have the snapshot; or --partial, which writes what the others have";
+            let problem = Problem { exit: Exit::Unavailable, errors: lacks, advice: advice.to_owned() };
+            return Err(problem.answer(verb, UNCHANGED).into());
         }
         let options = LoadOptions {
             cluster: cluster.to_owned(),

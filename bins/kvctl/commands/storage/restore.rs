@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_backup::{Archive, Link, RestoreOptions, RestorePlan, Summary};
 use quorate_client::Credentials;
-use quorate_config::{Config, NodeConfig, Origin, Overlay};
+use quorate_config::{Config, NodeConfig, Overlay};
 use quorate_wire::UserRecords;
 use serde_json::{Value, json};
 
@@ -111,8 +111,6 @@ fn old_users(restored: &UserRecords, current: Option<&UserRecords>) -> String {
 fn options(args: &Restore, config: Option<&Config>, overlay: &Overlay) -> RestoreOptions {
     let of_service = setup::last_value(&overlay.env, "KV_NODE").and_then(|id| config?.node(id));
     let local = of_service.or_else(|| Some(config?.local_node().ok()?.0)).map(|node| node.id.clone());
-    let named =
-        config.filter(|config| config.has_member_list() || config.origin("cluster.name") != Origin::Default);
     RestoreOptions {
         nodes: if args.nodes.is_empty() && !args.dry_run {
             Vec::from_iter(local)
@@ -120,7 +118,7 @@ fn options(args: &Restore, config: Option<&Config>, overlay: &Overlay) -> Restor
             args.nodes.clone()
         },
         replace: args.replace,
-        cluster: named.map(|config| config.cluster.name.clone()),
+        cluster: config.and_then(Config::stated_cluster_name).map(str::to_owned),
         listed: config.iter().flat_map(|config| &config.nodes).map(NodeConfig::number).collect(),
         ..RestoreOptions::default()
     }
@@ -156,12 +154,8 @@ fn next_steps(plan: &RestorePlan<'_>, config: Option<&Config>) -> String {
     let links: Vec<Link> = listed
         .map(|node| Link::new(&node.id, &node.addr, &Credentials::default(), Some(cli::TIMEOUT)))
         .collect();
-    let up: Vec<&str> = links
-        .iter()
-        .zip(Link::are_up(&links))
-        .filter(|(_, is_up)| *is_up)
-        .map(|(link, _)| &*link.node)
-        .collect();
+    let states = links.iter().zip(Link::are_up(&links));
+    let up: Vec<&str> = states.filter_map(|(link, is_up)| is_up.then_some(&*link.node)).collect();
     if up.is_empty() {
         "next:  start it; to go back to the backup, first restore all other nodes that the backup has\n"
             .to_owned()
