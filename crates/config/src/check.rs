@@ -170,13 +170,8 @@ fn clash(config: &Config, first: &Listener<'_>, later: &Listener<'_>) -> Problem
     if key == first.key && value == first.addr && first.node.id != later.node.id {
         return ProblemKind::Twice { section: "[[node]]", key, value, first_line };
     }
-    ProblemKind::AddressShared {
-        key,
-        found: value,
-        other: first.key,
-        other_value: first.addr.to_owned(),
-        first_line,
-    }
+    let other_value = first.addr.to_owned();
+    ProblemKind::AddressShared { key, found: value, other: first.key, other_value, first_line }
 }
 
 fn folders(config: &Config, found: &mut Vec<Located>) {
@@ -259,17 +254,10 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
     let n = spec.counted_copies().max(1);
     for (key, level) in [("read", keyspace.read_level), ("write", keyspace.write_level)] {
         if let (Level::Linearizable, conflict @ ConflictPolicy::Siblings) = (level, keyspace.conflict) {
-            let (other_value, rule) = (conflict.to_toml(), "concurrent values have no order");
-            found.push((
-                path(key),
-                ProblemKind::Contradiction {
-                    key,
-                    found: level.to_toml(),
-                    other: "conflict",
-                    other_value,
-                    rule,
-                },
-            ));
+            let (other, other_value) = ("conflict", conflict.to_toml());
+            let rule = "concurrent values have no order";
+            let wrong = ProblemKind::Contradiction { key, found: level.to_toml(), other, other_value, rule };
+            found.push((path(key), wrong));
         }
         if let Err(unmeetable) = level.required(n) {
             let (keyspace, required) = (keyspace.name.clone(), unmeetable.required);

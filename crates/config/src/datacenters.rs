@@ -107,15 +107,9 @@ pub(super) fn check_copies(
                 datacenters.iter().map(|(name, nodes)| ((*name).to_owned(), nodes.len().min(3) as u8));
             let advice =
                 format!("write copies = {} in its [[keyspace]] entry", Copies(example.collect()).to_toml());
-            (
-                "n",
-                misfit(
-                    format!(
-                        "the nodes are in several data centres, and keyspace {keyspace:?} has no `copies`"
-                    ),
-                    &advice,
-                ),
-            )
+            let problem =
+                format!("the nodes are in several data centres, and keyspace {keyspace:?} has no `copies`");
+            ("n", misfit(problem, &advice))
         }
         (false, _) => ("n", ProblemKind::ReplicasAboveNodes { keyspace: keyspace.clone(), n, nodes }),
         (true, 0) => {

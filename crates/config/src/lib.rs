@@ -61,7 +61,7 @@ pub use overlay::{Flag, Overlay};
 pub use quorate_types::ReadRepairPolicy;
 pub use reload::{ReloadPlan, Started};
 pub use render::{EffectiveValue, reference, render_default};
-pub use section::{KeyInfo, Section};
+pub use section::KeyInfo;
 pub use security::{Exposed, path_for_node};
 pub use setting::{Setting, Written, duration_from_text, duration_to_text};
 pub use table::{
@@ -72,7 +72,7 @@ pub use table::{
 };
 pub use value_limit::{OwnValueLimit, RECORD_SLACK_BYTES, REQUEST_SLACK_BYTES};
 
-use section::{Found, InvalidValue};
+use section::Section;
 
 const LIGHT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -129,15 +129,6 @@ pub struct Config {
     origins: BTreeMap<String, Origin>,
 }
 
-/// A section of any type, for code that handles all sections alike.
-trait AnySection {
-    fn name(&self) -> &'static str;
-    fn doc(&self) -> &'static [&'static str];
-    fn keys(&self) -> Vec<KeyInfo>;
-    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), InvalidValue>;
-    fn shown(&self, key: &str) -> Option<String>;
-}
-
 impl Config {
     /// The file at `path` with the process's environment (`KV__SECTION__KEY`) over it.
     pub fn load(path: &Path) -> Result<Config, ConfigError> {
@@ -175,7 +166,7 @@ impl Config {
         reader.read_into(&mut config);
         let mut problems = reader.problems;
         if config.keyspaces.is_empty() {
-            config.push(KeyspaceConfig::NAME);
+            config.push("keyspace");
         }
         // After a syntax error there are no nodes, and variables for them would seem to be unknown.
         if !problems.iter().any(|problem| matches!(problem.wrong, ProblemKind::Syntax { .. })) {
@@ -258,11 +249,8 @@ impl Config {
                     self.origins.insert(format!("node.{}.data_dir", node.id), origin);
                 }
             }
-            let from_flag = is_named
-                && matches!(
-                    self.origins.get(&format!("node.{}.data_dir", node.id)),
-                    Some(Origin::Flag(_) | Origin::Env(_))
-                );
+            let origin = self.origins.get(&format!("node.{}.data_dir", node.id));
+            let from_flag = is_named && matches!(origin, Some(Origin::Flag(_) | Origin::Env(_)));
             if !from_flag && !node.data_dir.as_os_str().is_empty() {
                 // By components, so that `./d` and `d` are one folder.
                 node.data_dir = base_dir.join(&node.data_dir).components().collect();
@@ -284,19 +272,19 @@ impl Config {
     }
 
     /// Every table with its path (`limits`, `node.n1`), in the order of the sample file.
-    fn tables(&self) -> Vec<(String, &dyn AnySection)> {
+    fn tables(&self) -> Vec<(String, &dyn Section)> {
         let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
         let nodes = self.nodes.iter().map(|node| (format!("node.{}", node.id), node as _));
         let keyspaces =
             self.keyspaces.iter().map(|keyspace| (format!("keyspace.{}", keyspace.name), keyspace as _));
-        let at = tables.iter().take_while(|(name, _)| name == ClusterConfig::NAME).count();
+        let at = tables.iter().take_while(|(name, _)| name == "cluster").count();
         tables.splice(at..at, nodes.chain(keyspaces));
         tables
     }
 
     /// Adds an empty table to the list `name`. Returns its index.
     fn push(&mut self, name: &str) -> usize {
-        if name == NodeConfig::NAME {
+        if name == "node" {
             self.nodes.push(NodeConfig::default());
             self.nodes.len() - 1
         } else {
@@ -305,12 +293,8 @@ impl Config {
         }
     }
 
-    fn listed(&mut self, name: &str, index: usize) -> Option<&mut dyn AnySection> {
-        Some(if name == NodeConfig::NAME {
-            self.nodes.get_mut(index)?
-        } else {
-            self.keyspaces.get_mut(index)?
-        })
+    fn listed(&mut self, name: &str, index: usize) -> Option<&mut dyn Section> {
+        Some(if name == "node" { self.nodes.get_mut(index)? } else { self.keyspaces.get_mut(index)? })
     }
 
     fn problem_at(&self, path: &str, wrong: ProblemKind) -> Problem {
@@ -338,12 +322,12 @@ macro_rules! singles {
                 }
             }
 
-            fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
-                [$(&self.$section as &dyn AnySection),*].into_iter()
+            fn singles(&self) -> impl Iterator<Item = &dyn Section> {
+                [$(&self.$section as &dyn Section),*].into_iter()
             }
 
-            fn single(&mut self, name: &str) -> Option<&mut dyn AnySection> {
-                [$(&mut self.$section as &mut dyn AnySection),*].into_iter().find(|section| section.name() == name)
+            fn single(&mut self, name: &str) -> Option<&mut dyn Section> {
+                [$(&mut self.$section as &mut dyn Section),*].into_iter().find(|section| section.name() == name)
             }
         }
     };

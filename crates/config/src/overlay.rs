@@ -6,7 +6,7 @@ use super::error::{Origin, Problem, ProblemKind};
 use super::reader::{LISTS, set};
 use super::section::Found;
 use super::suggest::nearest;
-use super::{AnySection, Config, EffectiveValue, NodeConfig, Section};
+use super::{Config, EffectiveValue, Section};
 
 const PREFIX: &str = "KV__";
 
@@ -53,7 +53,7 @@ impl Overlay {
         for id in self.flags.iter().filter_map(|flag| flag.path.strip_prefix("node.")?.strip_suffix(".addr"))
         {
             if config.node(id).is_none() {
-                let index = config.push(NodeConfig::NAME);
+                let index = config.push("node");
                 id.clone_into(&mut config.nodes[index].id);
                 config.origins.insert(format!("node.{id}.id"), Origin::Flag(format!("--node {id}")));
                 config.has_unlisted_node = true;
@@ -86,7 +86,6 @@ fn path_of(name: &str, config: &Config) -> Option<String> {
 
 /// Sets one value, or returns its error.
 fn override_one(config: &mut Config, path: &str, value: &str, origin: Origin) -> Option<Problem> {
-    let file = config.file.clone();
     let found = match find(config, path) {
         // Invalid UTF-8 was replaced: a path would be wrong.
         Some(_) if value.contains(char::REPLACEMENT_CHARACTER) => {
@@ -95,23 +94,21 @@ fn override_one(config: &mut Config, path: &str, value: &str, origin: Origin) ->
         Some((exact, section, key)) => set(section, &key, &Found::Text(value)).map(|()| exact),
         None => Err(ProblemKind::UnknownPath { meant: None }),
     };
-    let outcome = found.map_err(|wrong| match wrong {
-        ProblemKind::UnknownKey { .. } | ProblemKind::UnknownPath { .. } => {
-            ProblemKind::UnknownPath { meant: nearest_path(config, path, &origin) }
-        }
-        wrong => wrong,
-    });
-    match outcome {
+    let wrong = match found {
         Ok(exact) => {
             config.origins.insert(exact, origin);
-            None
+            return None;
         }
-        Err(wrong) => Some(Problem { file, origin, wrong }),
-    }
+        Err(ProblemKind::UnknownKey { .. } | ProblemKind::UnknownPath { .. }) => {
+            ProblemKind::UnknownPath { meant: nearest_path(config, path, &origin) }
+        }
+        Err(wrong) => wrong,
+    };
+    Some(Problem { file: config.file.clone(), origin, wrong })
 }
 
 /// The path as the configuration spells it, its section and its key.
-fn find<'a>(config: &'a mut Config, path: &str) -> Option<(String, &'a mut dyn AnySection, String)> {
+fn find<'a>(config: &'a mut Config, path: &str) -> Option<(String, &'a mut dyn Section, String)> {
     let (table, key) = path.rsplit_once('.')?;
     if let Some(label) = LISTS.iter().find_map(|list| table.strip_prefix(list)?.strip_prefix('.')) {
         let list = &table[..table.len() - label.len() - 1];
@@ -124,7 +121,7 @@ fn find<'a>(config: &'a mut Config, path: &str) -> Option<(String, &'a mut dyn A
 /// The index and name of the node or keyspace of `label`, which may be in any letter case, with `_` for other signs.
 fn labelled(config: &Config, list: &str, label: &str) -> Option<(usize, String)> {
     let plain = |name: &str| name.to_ascii_lowercase().replace(['-', '.'], "_");
-    let names: Vec<&String> = if list == NodeConfig::NAME {
+    let names: Vec<&String> = if list == "node" {
         config.nodes.iter().map(|node| &node.id).collect()
     } else {
         config.keyspaces.iter().map(|keyspace| &keyspace.name).collect()

@@ -9,12 +9,12 @@ use quorate_types::line_and_column;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
+use super::Config;
 use super::error::{Origin, Problem, ProblemKind};
 use super::render::reference;
 use super::section::{Found, InvalidValue, KeyInfo, Kind, Section};
 use super::suggest::nearest;
 use super::unsupported;
-use super::{AnySection, Config};
 
 /// Names of the arrays of tables.
 pub(super) const LISTS: [&str; 2] = ["node", "keyspace"];
@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
             return self.read_list(name, value, config);
         }
         if config.singles().all(|known| known.name() != section) {
-            let meant = nearest(section, config.singles().map(AnySection::name).chain(LISTS));
+            let meant = nearest(section, config.singles().map(Section::name).chain(LISTS));
             return self.problem(&at, ProblemKind::UnknownSection { name: section.to_owned(), meant });
         }
         let Some(table) = value.as_table() else {
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         &mut self,
         table: &DeTable<'_>,
         path: &str,
-        target: &mut impl FnMut(&mut Config) -> Option<&mut dyn AnySection>,
+        target: &mut impl FnMut(&mut Config) -> Option<&mut dyn Section>,
         config: &mut Config,
     ) {
         for (key, value) in table {
@@ -106,12 +106,10 @@ impl<'a> Reader<'a> {
                 Ok(()) => {
                     config.origins.insert(format!("{path}.{name}"), self.origin(&value.span()));
                 }
-                Err(ProblemKind::UnknownKey { section, key: unknown, meant: None }) => {
-                    let wrong = match home_of(&unknown) {
-                        Some(home) => ProblemKind::Misplaced { section, key: unknown, home },
-                        None => ProblemKind::UnknownKey { section, key: unknown, meant: None },
-                    };
-                    self.problem(&key.span(), wrong);
+                Err(ProblemKind::UnknownKey { section, key: unknown, meant: None })
+                    if let Some(home) = home_of(&unknown) =>
+                {
+                    self.problem(&key.span(), ProblemKind::Misplaced { section, key: unknown, home });
                 }
                 Err(wrong @ (ProblemKind::UnknownKey { .. } | ProblemKind::NotYet { .. })) => {
                     self.problem(&key.span(), wrong);
@@ -134,13 +132,12 @@ impl<'a> Reader<'a> {
 
 /// The section that has `key`, for the error text about a key in the wrong section.
 fn home_of(key: &str) -> Option<String> {
-    let sections = reference().into_iter();
     let has_it = |keys: &[KeyInfo]| keys.iter().any(|info| info.name == key);
-    sections.filter(|(_, _, keys)| has_it(keys)).map(|(name, ..)| bracketed(name)).next()
+    reference().into_iter().find(|(_, _, keys)| has_it(keys)).map(|(name, ..)| bracketed(name))
 }
 
 /// Sets `key` of `section`, or returns the error.
-pub(super) fn set(section: &mut dyn AnySection, key: &str, found: &Found<'_>) -> Result<(), ProblemKind> {
+pub(super) fn set(section: &mut dyn Section, key: &str, found: &Found<'_>) -> Result<(), ProblemKind> {
     let (kind, text) = match found {
         Found::File(kind, text) => (*kind, *text),
         Found::Text(text) => (Kind::String, *text),
@@ -182,10 +179,8 @@ fn joined(value: &DeValue<'_>) -> Option<(Kind, String)> {
 
 /// A table as one string, such as `eu=3,us=3`.
 fn pairs(value: &DeValue<'_>) -> Option<(Kind, String)> {
-    let pairs = value
-        .as_table()?
-        .iter()
-        .map(|(key, value)| format!("{}={}", key.get_ref(), scalar(value.get_ref()).1));
+    let table = value.as_table()?;
+    let pairs = table.iter().map(|(key, value)| format!("{}={}", key.get_ref(), scalar(value.get_ref()).1));
     Some((Kind::String, pairs.collect::<Vec<_>>().join(",")))
 }
 
@@ -194,37 +189,14 @@ fn scalar(value: &DeValue<'_>) -> (Kind, String) {
     match value {
         DeValue::String(text) => (Kind::String, text.to_string()),
         DeValue::Integer(number) if number.radix() == 10 => (Kind::Integer, number.as_str().to_owned()),
-        DeValue::Integer(number) => (
-            Kind::Integer,
-            i64::from_str_radix(number.as_str(), number.radix())
-                .map_or_else(|_| number.to_string(), |n| n.to_string()),
-        ),
+        DeValue::Integer(number) => {
+            let decimal = i64::from_str_radix(number.as_str(), number.radix());
+            (Kind::Integer, decimal.map_or_else(|_| number.to_string(), |n| n.to_string()))
+        }
         DeValue::Boolean(value) => (Kind::Boolean, value.to_string()),
         DeValue::Float(number) => (Kind::Float, number.as_str().to_owned()),
         DeValue::Datetime(time) => (Kind::Other("datetime"), time.to_string()),
         DeValue::Array(_) => (Kind::Other("array"), String::new()),
         DeValue::Table(_) => (Kind::Other("table"), String::new()),
-    }
-}
-
-impl<S: Section> AnySection for S {
-    fn name(&self) -> &'static str {
-        S::NAME
-    }
-
-    fn keys(&self) -> Vec<super::section::KeyInfo> {
-        S::keys()
-    }
-
-    fn doc(&self) -> &'static [&'static str] {
-        S::DOC
-    }
-
-    fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), InvalidValue> {
-        Section::set(self, key, found)
-    }
-
-    fn shown(&self, key: &str) -> Option<String> {
-        Section::shown(self, key)
     }
 }

@@ -76,14 +76,13 @@ pub enum InvalidValue {
 }
 
 /// A struct whose fields are the keys of one section.
-pub trait Section: Default {
+pub(crate) trait Section {
     /// The name in brackets.
-    const NAME: &'static str;
+    fn name(&self) -> &'static str;
     /// The documentation of the section, a line each.
-    const DOC: &'static [&'static str];
-
+    fn doc(&self) -> &'static [&'static str];
     /// The keys, in the order of the struct.
-    fn keys() -> Vec<KeyInfo>;
+    fn keys(&self) -> Vec<KeyInfo>;
     /// Sets `key` to `found`. On an error nothing has changed.
     fn set(&mut self, key: &str, found: &Found<'_>) -> Result<(), InvalidValue>;
     /// The value of `key`, as TOML.
@@ -160,10 +159,15 @@ macro_rules! section {
         }
 
         impl $crate::section::Section for $Name {
-            const NAME: &'static str = stringify!($section);
-            const DOC: &'static [&'static str] = &[$($head),*];
+            fn name(&self) -> &'static str {
+                stringify!($section)
+            }
 
-            fn keys() -> Vec<$crate::section::KeyInfo> {
+            fn doc(&self) -> &'static [&'static str] {
+                &[$($head),*]
+            }
+
+            fn keys(&self) -> Vec<$crate::section::KeyInfo> {
                 use $crate::setting::Setting;
                 let defaults = Self::default();
                 vec![$($crate::section::KeyInfo {

@@ -75,10 +75,8 @@ impl Config {
         let problem = exposed.iter().find_map(|Exposed { node, key, addr }| {
             let wrong = ProblemKind::Exposed { key, addr: addr.clone(), advice: self.exposure_problem(key)? };
             let is_by_host = *key != "admin_addr" && !self.server.listen_host.is_empty();
-            Some(self.problem_at(
-                &if is_by_host { "server.listen_host".into() } else { format!("node.{node}.{key}") },
-                wrong,
-            ))
+            let path = if is_by_host { "server.listen_host".into() } else { format!("node.{node}.{key}") };
+            Some(self.problem_at(&path, wrong))
         });
         problem.map_or(Ok(()), |problem| Err(ConfigError::Invalid { problems: vec![problem] }))
     }

@@ -8,11 +8,8 @@ const INSTEAD_OF_COLD_TIER: &str =
 
 /// The error for a section of this name, if it belongs to such a feature.
 pub(super) fn section(name: &str) -> Option<ProblemKind> {
-    let (what, instead) = match name {
-        "cold" | "lsm" => (COLD_TIER, INSTEAD_OF_COLD_TIER),
-        _ => return None,
-    };
-    Some(ProblemKind::NotYet { what, instead })
+    let problem = ProblemKind::NotYet { what: COLD_TIER, instead: INSTEAD_OF_COLD_TIER };
+    matches!(name, "cold" | "lsm").then_some(problem)
 }
 
 /// The same for a key or its value.
