@@ -98,13 +98,10 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restore: bool,
     /// How nodes come back at the end.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returns: Option<ReturnKind>,
     /// The keys of all requests in its steps fall into the first so many partitions; `None`: into any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u16>,
     /// Consistency levels that are run in all combinations.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grid: Option<Grid>,
     /// The cluster.
     #[serde(default)]
@@ -113,7 +110,6 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Membership::is_default")]
     pub membership: Membership,
     /// Its nodes of an older release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub older: Option<OlderNodes>,
     /// Its data centres.
     #[serde(default, skip_serializing_if = "Datacenters::is_default")]
@@ -265,10 +261,8 @@ pub struct ClientRequest {
     /// The operation.
     pub what: RequestKind,
     /// The node that receives a retry, with the same version, if the outcome of a write is indeterminate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_by: Option<usize>,
     /// The expected answer; `None`: only the checker's invariants apply.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expect: Option<Expect>,
 }
 
@@ -287,7 +281,6 @@ pub enum RequestKind {
     /// Write a value.
     Put {
         /// The time to live; `None`: it does not expire.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl_ms: Option<u64>,
         /// The approximate size of the value.
         #[serde(default)]

@@ -12,22 +12,16 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct Capacity {
     /// The time that a shard needs for an event. A message counts once for each write, read or proposal in it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub event_us: Option<u64>,
     /// The time that a shard needs for each record that it examines, such as for a digest, a page or a purge.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub record_ns: Option<u64>,
     /// It is a violation if one step of a shard examines more records.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub step_records_max: Option<u64>,
     /// The rate at which a disk writes the log and hints.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_bytes_per_second: Option<u64>,
     /// The rate from one node to another in its data centre.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub link_bytes_per_second: Option<u64>,
     /// The rate from one node to one in another data centre.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub far_bytes_per_second: Option<u64>,
 }
 

@@ -25,7 +25,6 @@ pub struct Datacenters {
     /// The copies that every keyspace has at first, in place of its `n`.
     pub copies: BTreeMap<String, u8>,
     /// The home that every keyspace has at first.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
 }
 

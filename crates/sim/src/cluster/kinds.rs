@@ -19,13 +19,11 @@ pub enum KeyspaceKind {
     /// It runs its requests one after another. A cluster has at most one such keyspace.
     Serial {
         /// The size of its pages; `None`: that of a real node.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         page_bytes: Option<usize>,
     },
     /// It is serial, and announces all events.
     Notifying {
         /// The size of its pages; `None`: that of a real node.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         page_bytes: Option<usize>,
     },
 }

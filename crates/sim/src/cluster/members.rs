@@ -24,10 +24,8 @@ pub struct Membership {
     /// So many nodes, the last ones, are not members at first.
     pub spares: usize,
     /// `replace_after`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub replace_after_ms: Option<u64>,
     /// The partitions that move to a node at a time.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub moves_max: Option<usize>,
 }
 

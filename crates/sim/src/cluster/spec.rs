@@ -82,7 +82,6 @@ pub struct KeyspaceSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub default_ttl: bool,
     /// The quota of a serial keyspace at first. Above it, keys with an expiry are evicted.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub keys_max: Option<u64>,
 }
 

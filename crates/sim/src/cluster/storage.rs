@@ -15,23 +15,17 @@ const CHANGES_BYTES_MIN: usize = 4 << 10;
 #[allow(clippy::struct_excessive_bools, reason = "each is a switch in the file of a plan")]
 pub struct Storage {
     /// `checkpoint_interval`; `None`: only checkpoints that are planned or needed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoint_interval_ms: Option<u64>,
     /// The same under a light load, as on a node whose `checkpoint_interval` is not set; `None`: no checkpoint is deferred.
     /// From the next start on, clocks also become idle as early as on a node whose `clock_ahead` is not set.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub light_checkpoint_interval_ms: Option<u64>,
     /// `scrub_interval`, as far as it concerns the scrub; `None`: there is none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub scrub_interval_ms: Option<u64>,
     /// The same for the erasure of deleted values. At the end of a run, the operator asks for one more.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub erasure_interval_ms: Option<u64>,
     /// A shard with more memory evicts values.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes_max: Option<usize>,
     /// A shard with so many changes waits for a checkpoint.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub changes_bytes_max: Option<usize>,
     /// The longest time of a read of values or of a partition.
     pub read_us_most: u64,
@@ -45,22 +39,16 @@ pub struct Storage {
     #[doc(hidden)]
     pub skips_atomic_syncs: bool,
     /// Replicas watch their disk space. At the end of a run, data fills their disks and is given up in this way.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub full_disks: Option<Remedy>,
     /// At the end of a run, keys fill the memory of the replicas and are given up in this way. Not with `full_disks`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub full_memory: Option<Remedy>,
     /// Bits of the hint logs of this node flip, just before or after each of its restarts.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rotten_hints: Option<usize>,
     /// The longest time that an execution of a large run takes; `None`: a millisecond. Most take far less.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub execution_ms_most: Option<u64>,
     /// The size of the cache of a runner; `None`: it follows from the size of the journal. It applies from the next start on.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub runner_cache_bytes: Option<usize>,
     /// A member that is missed for so long is set aside, however few keys are dead; `None`: none is. It applies from the next start on.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub set_aside_after_ms: Option<u64>,
     /// `replace_from_minority`. It applies from the next start on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

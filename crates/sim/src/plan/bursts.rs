@@ -18,7 +18,7 @@ pub struct Burst {
     /// The operation of its requests.
     pub what: BurstKind,
     /// The index of the keyspace. In a serial one, the requests are Redis commands.
-    #[serde(skip_serializing_if = "is_first")]
+    #[serde(skip_serializing_if = "text::is_default")]
     pub space: usize,
     /// The level of gets and puts.
     #[serde(with = "text")]
@@ -28,15 +28,9 @@ pub struct Burst {
     /// Its size, as the time that its requests take at the measured capacity.
     pub work_ms: u64,
     /// The requests that its clients start at one shard at a time; `None`: they all wait in its start queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub started_max: Option<usize>,
     /// The nodes that receive the requests; empty: all.
     pub by: Vec<usize>,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_first(space: &usize) -> bool {
-    *space == 0
 }
 
 impl Burst {

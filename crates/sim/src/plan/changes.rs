@@ -43,9 +43,7 @@ pub enum Change {
     Alter {
         #[serde(default)]
         space: usize,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         n: Option<usize>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         sloppy: Option<bool>,
     },
     /// Allows a majority to purge the keyspace with this index without a member that is away.
@@ -69,7 +67,6 @@ pub enum Change {
         space: usize,
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         copies: BTreeMap<String, u8>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         home: Option<String>,
     },
     /// Creates the keyspace `reused`.

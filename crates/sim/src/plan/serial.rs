@@ -29,7 +29,6 @@ pub struct SerialClients {
     /// What they send. A kind that is listed twice is sent twice as often.
     pub what: Vec<SerialKind>,
     /// What each of their requests must get, whatever the faults; `None`: only the other rules apply.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expect: Option<SerialExpect>,
 }
 

@@ -21,10 +21,8 @@ pub struct SessionRequest {
     /// A get, put or delete; with siblings also a truncation.
     pub ask: ClientRequest,
     /// The ids of the puts whose values a get must return.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sees: Option<BTreeSet<u64>>,
     /// The vector clock that the answer must have, as (node, counter).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<BTreeSet<(usize, u64)>>,
 }
 

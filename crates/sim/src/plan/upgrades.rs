@@ -19,7 +19,6 @@ pub struct OlderNodes {
     /// The newest protocol that they speak.
     pub protocol: u16,
     /// From this time on, a restart upgrades a node; `None`: never.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade_from_ms: Option<u64>,
     /// Whether the operator finishes the upgrade once all of them are upgraded.
     #[serde(default)]

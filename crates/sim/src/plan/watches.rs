@@ -42,7 +42,6 @@ pub struct WatchSpec {
     /// The keyspace's index.
     pub space: usize,
     /// The only key that it follows.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// Without `key`, it follows all keys that begin with this.
     pub prefix: String,
