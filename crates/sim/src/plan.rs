@@ -74,6 +74,9 @@ pub use transactions::{TransactionClients, TransactionKind};
 pub use upgrades::OlderNodes;
 pub use watches::{WatchAction, WatchSpec};
 
+/// A put of a short value that does not expire.
+const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
+
 /// Clients from this number on send a request only after the answer to their last one, or its timeout.
 pub(crate) const FIRST_RELAY_CLIENT: u64 = 1_000;
 
@@ -225,6 +228,14 @@ impl Action {
     /// Whether it is a fault that may delay or fail requests. A checkpoint must not.
     pub(crate) fn is_disturbance(&self) -> bool {
         matches!(self, Action::Fault(fault) if !matches!(fault, Fault::Checkpoint { .. }))
+    }
+
+    /// Its request, with or without a session, to be changed.
+    fn request_mut(&mut self) -> Option<&mut ClientRequest> {
+        match self {
+            Action::Ask(ask) | Action::Session(SessionRequest { ask, .. }) => Some(ask),
+            _ => None,
+        }
     }
 
     /// The request of a client, with or without a session.
@@ -437,9 +448,12 @@ impl Plan {
 
     /// The clients' requests.
     pub fn requests(&self) -> impl Iterator<Item = &ClientRequest> {
-        self.steps
-            .iter()
-            .filter_map(|step| if let Action::Ask(request) = &step.act { Some(request) } else { None })
+        self.steps.iter().filter_map(|step| if let Action::Ask(ask) = &step.act { Some(ask) } else { None })
+    }
+
+    /// The requests of all steps, including those of sessions, to be changed.
+    fn all_requests_mut(&mut self) -> impl Iterator<Item = &mut ClientRequest> {
+        self.steps.iter_mut().filter_map(|step| step.act.request_mut())
     }
 
     /// Whether the keyspace with this index is an ordinary one throughout the run.

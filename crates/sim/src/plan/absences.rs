@@ -6,7 +6,8 @@ use quorate_types::Level::{self, All, One, Quorum};
 use quorate_types::failpoints::Point;
 
 use super::{
-    Action, Change, ClientRequest, Condition, Fault, Plan, RequestKind, Restart, SessionRequest, Step, serial,
+    Action, Change, ClientRequest, Condition, Fault, PUT, Plan, RequestKind, Restart, SessionRequest, Step,
+    serial,
 };
 use crate::cluster::{KeyspaceSpec, Moment, ReadRepairPolicy};
 use crate::cuts::Cut;
@@ -23,7 +24,6 @@ const AWAY_MS_MIN: u64 = 14_000;
 const RARE_BRANCHES_EXTRA_MS: u64 = 8_000;
 /// How long a run goes on after its return.
 const AFTER_MS: u64 = 3_000;
-const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 impl Plan {
     /// Whether the keyspace with this index may be purged without one of its replicas.
@@ -116,7 +116,7 @@ fn stop(draw: &mut Stream, node: usize, ms: u64) -> Fault {
 fn second_failure(draw: &mut Stream, plan: &mut Plan, member: usize, returns_ms: u64) {
     let other = 1 + (member + draw.below(plan.cluster.nodes.max(2) as u64 - 1) as usize) % plan.cluster.nodes;
     let (node, ms) = (pick(draw, &[member, other, other]), pick(draw, &[100, 1_000, 6_000]));
-    let back = Restart { after_ms: ms, ..Restart::default() };
+    let back = Restart::after(ms);
     let has_lost_disk = plan.faults().any(|(_, fault)| matches!(fault, Fault::Wipe { .. }));
     let fault = match draw.below(7) {
         0 => {

@@ -4,7 +4,7 @@ use std::ops::RangeFrom;
 
 use quorate_types::Level;
 
-use super::{Action, ClientRequest, Fault, LinkConditions, ListProgram, Plan, RequestKind, Step};
+use super::{Action, ClientRequest, Fault, LinkConditions, ListProgram, PUT, Plan, RequestKind, Step};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -14,7 +14,6 @@ const IDS: u64 = 2_000_000;
 const TRUNCATED_IDS: u64 = 3_000_000;
 /// The same for [`late_attempts`].
 const LATE_IDS: u64 = 3_900_000;
-const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Bursts of requests for one key each through all nodes, and a counter with many increments.
 pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
@@ -35,11 +34,8 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
             if burst == 0 { (200, 500) } else { (6 + draw.below(10), pick(draw, &[2, 20, 150, 600])) };
         let (from_ms, space) = (draw.below(plan.run_ms), plan.random_keyspace(draw));
         if is_reordered {
-            let weather = LinkConditions {
-                reordering: 300_000,
-                reorder_by_us: 500 * within_ms,
-                ..LinkConditions::default()
-            };
+            let reorder_by_us = 500 * within_ms;
+            let weather = LinkConditions { reordering: 300_000, reorder_by_us, ..LinkConditions::default() };
             plan.add_fault(from_ms, Fault::Weather(weather));
         } else {
             block_links(draw, plan, from_ms, within_ms);
@@ -49,13 +45,8 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
             let at_ms =
                 if draw.one_in(8) { draw.below(plan.run_ms) } else { from_ms + draw.below(within_ms) };
             let what = kinds[draw.below(kinds.len() as u64) as usize].clone();
-            let request = ClientRequest::new(
-                id,
-                plan.random_node(draw),
-                format!("atomic-{burst}"),
-                Level::Linearizable,
-                what,
-            );
+            let by = plan.random_node(draw);
+            let request = ClientRequest::new(id, by, format!("atomic-{burst}"), Level::Linearizable, what);
             let (retry_by, time_left_ms) =
                 (Some(plan.random_node(draw)), pick(draw, &[3, 40, 2_000, 2_000, 2_000]));
             plan.add_request(at_ms, ClientRequest { client: 14, space, retry_by, time_left_ms, ..request });
@@ -95,13 +86,8 @@ pub(super) fn around_truncations(draw: &mut Stream, plan: &mut Plan) {
             let times: Vec<_> =
                 during.chain([at_ms.saturating_sub(300), (at_ms + 1_000).min(plan.run_ms)]).collect();
             for (at_ms, id) in times.into_iter().zip(&mut ids) {
-                let request = ClientRequest::new(
-                    id,
-                    plan.random_node(draw),
-                    key.clone(),
-                    Level::Linearizable,
-                    what.clone(),
-                );
+                let by = plan.random_node(draw);
+                let request = ClientRequest::new(id, by, key.clone(), Level::Linearizable, what.clone());
                 plan.add_request(at_ms, ClientRequest { client: 14, space, ..request });
             }
         }

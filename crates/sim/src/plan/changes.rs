@@ -237,11 +237,9 @@ pub(super) fn of_added_keyspace(draw: &mut Stream, plan: &mut Plan) {
 
 /// Stops a node that will be declared lost. It may come back with its data and its old topology.
 fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
-    let back = Restart { after_ms: 500 + draw.below(6_000), ..Restart::default() };
-    plan.add_fault(
-        at_ms,
-        if draw.one_in(2) { Fault::Kill { node, back } } else { Fault::Wipe { node, back } },
-    );
+    let back = Restart::after(500 + draw.below(6_000));
+    let fault = if draw.one_in(2) { Fault::Kill { node, back } } else { Fault::Wipe { node, back } };
+    plan.add_fault(at_ms, fault);
     ask_for_majorities(plan);
 }
 

@@ -5,7 +5,7 @@
 use quorate_types::Level;
 
 use super::ordinary::SHORT_DEADLINE_MS;
-use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart};
+use super::{Action, ClientRequest, Fault, LinkConditions, PUT, Plan, RequestKind, Restart};
 use crate::clocks::ClockError;
 use crate::cluster::Tuning;
 use crate::cuts::Cut;
@@ -25,7 +25,6 @@ const TRUNCATION_IDS: u64 = 795_000;
 const MOVE_IDS: u64 = 796_000;
 /// The first id of the requests of [`slow_truncation`].
 const SLOW_TRUNCATION_IDS: u64 = 795_500;
-const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// Adds combinations to the plan, if it has faults after which replicas may lose data.
 pub(super) fn combinations(draw: &mut Stream, plan: &mut Plan) {
@@ -102,7 +101,7 @@ pub(super) fn missed_truncation(draw: &mut Stream, plan: &mut Plan, space: usize
     let (at_ms, away) = (draw.below(plan.run_ms - 1_000), plan.random_node(draw));
     let writer = 1 + away % plan.cluster.nodes;
     plan.add_fault(at_ms + 200, Fault::Clog { from: 1 + writer % plan.cluster.nodes, to: writer, ms: 60 });
-    plan.add_fault(at_ms + 240, Fault::Cut { ways: Cut::Sides { side: vec![away] }, ms: 460, flap_ms: 0 });
+    plan.add_fault(at_ms + 240, Fault::isolate(away, 460));
     let request = |by, key: u8, level, what| ClientRequest {
         space,
         ..ClientRequest::new(0, by, format!("truncated-{key}"), level, what)
@@ -179,7 +178,7 @@ impl Combinations<'_> {
     /// or followed by smaller ones.
     fn clock(&mut self, draw: &mut Stream, at_ms: u64) {
         let node = self.plan.random_node(draw);
-        let back = Restart { after_ms: 100 + draw.below(400), ..Restart::default() };
+        let back = Restart::after(100 + draw.below(400));
         let leap = ClockError::Step { ms: 1_200 + draw.below(700).cast_signed() };
         self.plan.add_fault(at_ms, Fault::Stall { node, ms: 1_000 });
         self.plan.add_fault(at_ms + 1, Fault::Clock { node, error: leap });
@@ -221,9 +220,9 @@ impl Combinations<'_> {
         let [away, writer, deleter] = [0, 1, 2].map(|place| 1 + (first + place) % nodes);
         let space = self.plan.random_keyspace(draw);
         let fault = match draw.below(3) {
-            0 => Fault::Cut { ways: Cut::Sides { side: vec![away] }, ms: away_ms, flap_ms: 0 },
+            0 => Fault::isolate(away, away_ms),
             1 => Fault::Clog { from: writer, to: away, ms: away_ms },
-            _ => Fault::Kill { node: away, back: Restart { after_ms: away_ms, ..Restart::default() } },
+            _ => Fault::Kill { node: away, back: Restart::after(away_ms) },
         };
         self.plan.add_fault(at_ms + 200, fault);
         let keys: Vec<String> = (0..8).map(|key| format!("deleted-{at_ms}-{key}")).collect();
@@ -259,8 +258,7 @@ impl Combinations<'_> {
         let late =
             LinkConditions { reordering: 150_000, reorder_by_us: 9_000_000, ..LinkConditions::default() };
         self.plan.reset_links_and_clocks(at_ms - 3_000);
-        self.plan
-            .add_fault(at_ms, Fault::Cut { ways: Cut::Sides { side: vec![writer] }, ms: 100, flap_ms: 0 });
+        self.plan.add_fault(at_ms, Fault::isolate(writer, 100));
         for node in 1..=self.plan.cluster.nodes {
             self.plan.add_fault(pulls_ms, Fault::Link { from: writer, to: node, weather: late });
         }

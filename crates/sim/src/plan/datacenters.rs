@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::Level;
 
-use super::{Action, Change, ClientRequest, Fault, Plan, RequestKind, Restart, SessionRequest};
+use super::{Change, ClientRequest, Fault, Plan, RequestKind, Restart};
 use crate::cluster::Datacenters;
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
@@ -99,7 +99,7 @@ fn other_copies(draw: &mut Stream, plan: &Plan, name: String) -> Change {
 
 /// Destroys the disks of a data centre. Its nodes start again later, and may be members until then.
 fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, name: String) -> Change {
-    let back = Restart { after_ms: 2_000 + draw.below(5_000), ..Restart::default() };
+    let back = Restart::after(2_000 + draw.below(5_000));
     for node in plan.datacenters.nodes_in(&name).to_vec() {
         plan.add_fault(at_ms.saturating_sub(100), Fault::Wipe { node, back });
     }
@@ -125,10 +125,7 @@ pub(super) fn levels(draw: &mut Stream, plan: &mut Plan) {
     let atomic: BTreeSet<String> =
         plan.requests().filter(|ask| ask.what.is_atomic()).map(|ask| ask.key.clone()).collect();
     let mut usages = BTreeMap::new();
-    for step in &mut plan.steps {
-        let (Action::Ask(ask) | Action::Session(SessionRequest { ask, .. })) = &mut step.act else {
-            continue;
-        };
+    for ask in plan.steps.iter_mut().filter_map(|step| step.act.request_mut()) {
         let usage = *usages.entry(ask.key.clone()).or_insert_with(|| {
             // docs/consistency.md: "it may miss that write, erase it, or see it applied twice"
             let of_changes = [Global, Global, LocalReads, LocalReads, LocalReads, Mixed];

@@ -43,7 +43,7 @@ pub(super) fn rotten_hints(draw: &mut Stream, plan: &mut Plan) {
     }
     let (holder, at_ms) = (plan.random_node(draw), draw.below(plan.run_ms));
     plan.storage.rotten_hints = Some(holder);
-    let kill = |node, after_ms| Fault::Kill { node, back: Restart { after_ms, ..Restart::default() } };
+    let kill = |node, after_ms| Fault::Kill { node, back: Restart::after(after_ms) };
     plan.add_fault(at_ms / 2, kill(1 + holder % plan.cluster.nodes, 3_000));
     plan.add_fault(at_ms / 2 + 1_000, kill(holder, 50));
     plan.add_fault(at_ms / 2 + 2_500, kill(holder, 50));

@@ -166,7 +166,9 @@ impl Plan {
 
     /// A plan with some `forced` features.
     pub fn draw_with(seed: u64, shape: Shape, forced: Forced) -> Plan {
-        let (streams, mut plan) = (Streams::new(seed), Plan::without_steps(seed, shape));
+        let streams = Streams::new(seed);
+        let cluster = cluster(&mut streams.stream("plan: cluster", &[]), shape);
+        let mut plan = Plan { seed, run_ms: shape.run_ms, cluster, ..Plan::default() };
         let features = Features::draw(&mut streams.stream("features", &[]), shape, forced);
         if features.has(Splits) {
             splits::cluster(&mut plan, shape.nodes);
@@ -178,12 +180,6 @@ impl Plan {
         }
         plan.steps.sort_by_key(|step| step.at_ms);
         plan
-    }
-
-    /// Draws the cluster of a seed.
-    fn without_steps(seed: u64, shape: Shape) -> Plan {
-        let cluster = cluster(&mut Streams::new(seed).stream("plan: cluster", &[]), shape);
-        Plan { seed, run_ms: shape.run_ms, cluster, ..Plan::default() }
     }
 
     pub(super) fn add_fault(&mut self, at_ms: u64, fault: Fault) {
@@ -200,12 +196,10 @@ impl Plan {
 
     /// For 400 ms, all that node `from` sends arrives after `delay_ms`.
     pub(super) fn delay_links_from(&mut self, from: usize, at_ms: u64, delay_ms: u64) {
+        let slow = LinkConditions { least_us: 1_000 * delay_ms, ..LinkConditions::default() };
         for to in 1..=self.cluster.nodes {
             let link = |weather| Fault::Link { from, to, weather };
-            self.add_fault(
-                at_ms,
-                link(LinkConditions { least_us: 1_000 * delay_ms, ..LinkConditions::default() }),
-            );
+            self.add_fault(at_ms, link(slow));
             self.add_fault(at_ms + 400, link(LinkConditions::default()));
         }
     }

@@ -161,22 +161,11 @@ impl Condition {
     pub(super) fn unknown_name(&self) -> Option<String> {
         match self {
             Condition::Counter { name, .. } => unknown("counter", name, &counter_names().collect::<Vec<_>>()),
-            Condition::Happened { name, .. } => unknown(
-                "event",
-                name,
-                &[
-                    Fault::NAMES,
-                    CONSEQUENCES,
-                    OF_WATCHERS,
-                    OF_BURSTS,
-                    OF_REDIS,
-                    OF_JOBS,
-                    OF_CONVERSIONS,
-                    OF_RANGES,
-                    OF_TRANSACTIONS,
-                ]
-                .concat(),
-            ),
+            Condition::Happened { name, .. } => {
+                let of_clients =
+                    [OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_JOBS, OF_CONVERSIONS, OF_RANGES, OF_TRANSACTIONS];
+                unknown("event", name, &[Fault::NAMES, CONSEQUENCES, &of_clients.concat()].concat())
+            }
             _ => None,
         }
     }

@@ -27,6 +27,13 @@ pub struct Restart {
     pub unseen: bool,
 }
 
+impl Restart {
+    /// A start after `after_ms`, with the defaults otherwise.
+    pub(super) fn after(after_ms: u64) -> Restart {
+        Restart { after_ms, ..Restart::default() }
+    }
+}
+
 impl Default for Restart {
     fn default() -> Restart {
         Restart { after_ms: 400, shards: 1, dark_after: None, unseen: false }
@@ -188,6 +195,11 @@ impl Fault {
         "log failed",
         "crashed at a point",
     ];
+
+    /// A steady cut between `node` and all others, for `ms`.
+    pub(super) fn isolate(node: usize, ms: u64) -> Fault {
+        Fault::Cut { ways: Cut::Sides { side: vec![node] }, ms, flap_ms: 0 }
+    }
 
     /// Its name in reports.
     pub fn name(&self) -> &'static str {

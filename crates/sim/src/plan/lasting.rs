@@ -52,13 +52,11 @@ pub(super) fn fault_and_clients(draw: &mut Stream, plan: &mut Plan) {
     let at_ms = draw.below(1_000);
     let mut from_ms = at_ms + NOTICED_MS;
     match draw.below(6) {
-        0 => {
-            plan.add_fault(at_ms, Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } });
-        }
+        0 => plan.add_fault(at_ms, Fault::Kill { node, back: Restart::after(ms) }),
         1 => plan.add_fault(at_ms, Fault::Pause { node, ms }),
         2 => plan.add_fault(at_ms, Fault::MemoryFull { node, ms }),
         3 => fill_disks(plan, &[node], at_ms, ms),
-        4 => plan.add_fault(at_ms, Fault::Cut { ways: Cut::Sides { side: vec![node] }, ms, flap_ms: 0 }),
+        4 => plan.add_fault(at_ms, Fault::isolate(node, ms)),
         _ => {
             plan.add_fault(0, Fault::Cut { ways: Cut::Partial { a: node, b: other }, ms, flap_ms: 0 });
             from_ms = RANKED_MS;
@@ -84,7 +82,7 @@ pub(super) fn slowness_and_clients(draw: &mut Stream, plan: &mut Plan) {
         2 => (0..ms).step_by(510).for_each(|at_ms| plan.add_fault(at_ms, Fault::Pause { node, ms: 450 })),
         3 => all.for_each(|node| plan.add_fault(0, Fault::SlowDisk { node, sync_ms: MAJORITY_SYNC_MS, ms })),
         _ => {
-            plan.add_fault(0, Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } });
+            plan.add_fault(0, Fault::Kill { node, back: Restart::after(ms) });
             plan.add_fault(0, Fault::SlowDisk { node: other, sync_ms: MAJORITY_SYNC_MS, ms });
         }
     }
@@ -107,10 +105,8 @@ fn add_clients(draw: &mut Stream, plan: &mut Plan, faulty: usize, from_ms: u64) 
         }
         if keyspace.kind.is_serial() {
             let clients = SerialClients::new(75, vec![SerialKind::Pops, SerialKind::Pushes]);
-            plan.add_serial_clients(
-                from_ms,
-                SerialClients { by: healthy.clone(), expect: Some(SERVED), ..clients },
-            );
+            let clients = SerialClients { by: healthy.clone(), expect: Some(SERVED), ..clients };
+            plan.add_serial_clients(from_ms, clients);
         } else if !plan.converts(space) {
             for at_ms in (from_ms..ms - EVERY_MS as u64).step_by(EVERY_MS) {
                 add_requests(plan, space, at_ms, |key, level, what| {
@@ -166,7 +162,7 @@ pub(super) fn beside_jobs(draw: &mut Stream, plan: &mut Plan) {
     let (node, other) = (replicas[pick(draw, &[0, 0, 1])], replicas[2]);
     let all: Vec<usize> = (1..=plan.cluster.nodes).collect();
     let (mut by, at_ms) = (all.clone(), draw.below(ms.div_ceil(6)));
-    let kill = Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } };
+    let kill = Fault::Kill { node, back: Restart::after(ms) };
     let (mut from_ms, mut growth) = (at_ms + NOTICED_MS, Some(SERVED));
     match draw.below(8) {
         0 => plan.add_fault(at_ms, kill),

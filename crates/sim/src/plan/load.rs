@@ -98,14 +98,8 @@ impl Periodic {
         match action {
             Action::Cache(CacheClients { space, every_ms, for_ms, truncate }) => {
                 let (space, every_ms, for_ms, truncate) = (*space, *every_ms, take(for_ms), *truncate);
-                Some(Periodic {
-                    client: cache::CLIENT,
-                    space,
-                    every_ms,
-                    for_ms,
-                    truncate,
-                    request: cache::request,
-                })
+                let (client, request) = (cache::CLIENT, cache::request);
+                Some(Periodic { client, space, every_ms, for_ms, truncate, request })
             }
             Action::Conversion(ConversionClients { space, every_ms, for_ms, truncate }) => {
                 let (space, every_ms, for_ms, truncate) = (*space, *every_ms, take(for_ms), *truncate);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use quorate_types::Level;
 
-use super::{Action, ClientRequest, Fault, Plan, RequestKind, SessionRequest, Step, combinations};
+use super::{Action, ClientRequest, Fault, Plan, RequestKind, Step, combinations};
 use crate::clocks::ClockError;
 use crate::cluster::Tuning;
 use crate::random::{Stream, pick};
@@ -146,12 +146,10 @@ pub(super) fn repair(draw: &mut Stream, plan: &mut Plan) {
 pub(super) fn reconcile(_: &mut Stream, plan: &mut Plan) {
     let deadline_ms = plan.longest_deadline_ms();
     let loses_member = plan.steps.iter().any(|step| step.act.gives_up_members());
-    for step in &mut plan.steps {
-        if let Action::Ask(ask) | Action::Session(SessionRequest { ask, .. }) = &mut step.act {
-            ask.time_left_ms = ask.time_left_ms.min(deadline_ms);
-            if loses_member && matches!(ask.level, Level::One | Level::Exactly(_)) {
-                ask.level = Level::Quorum;
-            }
+    for ask in plan.all_requests_mut() {
+        ask.time_left_ms = ask.time_left_ms.min(deadline_ms);
+        if loses_member && matches!(ask.level, Level::One | Level::Exactly(_)) {
+            ask.level = Level::Quorum;
         }
     }
 }

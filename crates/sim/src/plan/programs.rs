@@ -64,17 +64,9 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
             // Some come after a move, the loss of a disk, or the purge of the empty list.
             let at_ms =
                 if draw.one_in(4) { draw.below(plan.run_ms) } else { from_ms + draw.below(within_ms) };
-            let what = RequestKind::Program(pick(
-                draw,
-                &[Push, Script, Script, AbortedScript, Pop, Pop, Pop, Drain],
-            ));
-            let request = ClientRequest::new(
-                id,
-                plan.random_node(draw),
-                format!("list-{burst}"),
-                Level::Linearizable,
-                what,
-            );
+            let program = pick(draw, &[Push, Script, Script, AbortedScript, Pop, Pop, Pop, Drain]);
+            let (by, what) = (plan.random_node(draw), RequestKind::Program(program));
+            let request = ClientRequest::new(id, by, format!("list-{burst}"), Level::Linearizable, what);
             let time_left_ms = if draw.one_in(10) { 20 } else { deadline_ms };
             plan.add_request(at_ms, ClientRequest { client: 14, space, time_left_ms, ..request });
         }

@@ -19,17 +19,15 @@ impl Plan {
     /// Checks that it can be run.
     pub(crate) fn check(&self) -> Result<(), PlanInvalid> {
         let topology = self.first_topology()?;
-        self.keys
-            .iter()
-            .try_for_each(|key| key.check(&topology, self.cluster.keyspaces[0].id()))
-            .map_err(PlanInvalid::Cluster)?;
+        for key in &self.keys {
+            key.check(&topology, self.cluster.keyspaces[0].id()).map_err(PlanInvalid::Cluster)?;
+        }
         for (place, load) in (1..).zip(&self.loads) {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
         }
-        self.older
-            .iter()
-            .try_for_each(|older| older.check(self.cluster.nodes))
-            .map_err(PlanInvalid::Cluster)?;
+        if let Some(older) = &self.older {
+            older.check(self.cluster.nodes).map_err(PlanInvalid::Cluster)?;
+        }
         self.check_sessions()?;
         self.check_expiries()?;
         let mut earlier = EarlierRequests { loads: !self.loads.is_empty(), ..EarlierRequests::default() };
@@ -194,13 +192,8 @@ impl EarlierRequests {
 
     fn add(&mut self, action: &Action) {
         if let Action::Ask(ask) = action {
-            self.ids.insert(
-                ask.id,
-                matches!(
-                    ask.what,
-                    RequestKind::Put { .. } | RequestKind::Create | RequestKind::Update | RequestKind::Swap
-                ),
-            );
+            use RequestKind::{Create, Put, Swap, Update};
+            self.ids.insert(ask.id, matches!(ask.what, Put { .. } | Create | Update | Swap));
         }
     }
 }

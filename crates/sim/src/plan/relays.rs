@@ -4,7 +4,7 @@
 use quorate_types::Level;
 
 use super::{
-    Action, ClientRequest, FIRST_RELAY_CLIENT, Fault, LinkConditions, Plan, RequestKind, Restart, Step,
+    Action, ClientRequest, FIRST_RELAY_CLIENT, Fault, LinkConditions, PUT, Plan, RequestKind, Restart, Step,
 };
 use crate::clocks::ClockError;
 use crate::random::{Stream, pick};
@@ -13,7 +13,6 @@ use crate::random::{Stream, pick};
 const IDS: u64 = 4_000_000;
 /// The first id of the requests of [`slow_changes`].
 const SLOW_CHANGE_IDS: u64 = 4_500_000;
-const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 /// Virtual milliseconds of a plan for each relay.
 const MS_PER_RELAY: u64 = 3_000;
 /// Nodes follow the fastest clock. With this error, a clock is ahead of what restarts and most faults have left.
@@ -182,7 +181,7 @@ impl<'a> Relay<'a> {
 
     /// A node is killed during the first writes. Returns a time just after its start.
     fn restart(&mut self, draw: &mut Stream, at_ms: u64) -> u64 {
-        let back = Restart { after_ms: 1 + draw.below(100), ..Restart::default() };
+        let back = Restart::after(1 + draw.below(100));
         let node = self.plan.random_node(draw);
         self.plan.add_fault(at_ms + 1, Fault::Kill { node, back });
         let within_ms = pick(draw, &[3, 30, 300]);

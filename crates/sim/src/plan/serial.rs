@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::{Action, Change, Fault, Plan, Restart, Step};
 use crate::clocks::ClockError;
 use crate::cluster::{KeyspaceKind, Tuning, node_id};
-use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
 /// A command may wait for the commit before its own. Each takes a round trip to the runner, one for reads, and two for its phases.
@@ -235,10 +234,8 @@ pub(super) fn small_cache(draw: &mut Stream, plan: &mut Plan) {
         plan.storage.runner_cache_bytes = Some(pick(draw, &[1 << 10, 4 << 10]));
         // Nearly each request then reads pages, one round trip after another. With ticks of 4 ms the clients would overload the runner.
         plan.cluster.tuning.turn_us = plan.cluster.tuning.turn_us.min(300);
-        plan.add_serial_clients(
-            0,
-            SerialClients::new(40, vec![SerialKind::Existence, SerialKind::Existence, SerialKind::Large]),
-        );
+        let what = vec![SerialKind::Existence, SerialKind::Existence, SerialKind::Large];
+        plan.add_serial_clients(0, SerialClients::new(40, what));
         plan.add_serial_clients(0, SerialClients::new(200, vec![SerialKind::Pairs]));
     }
 }
@@ -260,12 +257,9 @@ pub(super) fn lowered_quota(draw: &mut Stream, plan: &mut Plan) {
     plan.cluster.keyspaces[space].keys_max = Some(1_000);
     plan.add_serial_clients(0, SerialClients::new(30, vec![SerialKind::Evictable]));
     let (node, at_ms, ms) = (pick(draw, &plan.journal_replicas()), plan.run_ms / 2, 500 + draw.below(2_500));
-    let back = Restart { after_ms: ms, ..Restart::default() };
-    let cut = Fault::Cut { ways: Cut::Sides { side: vec![node] }, ms, flap_ms: 0 };
-    plan.add_fault(
-        at_ms,
-        [Fault::Kill { node, back }, Fault::Pause { node, ms }, cut][draw.below(3) as usize].clone(),
-    );
+    let back = Restart::after(ms);
+    let faults = [Fault::Kill { node, back }, Fault::Pause { node, ms }, Fault::isolate(node, ms)];
+    plan.add_fault(at_ms, faults[draw.below(3) as usize].clone());
     plan.add_change(draw, at_ms + 1, Change::Quota { space, keys_max: KEYS_MAX });
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_types::Level::{self, Exactly, LocalOne, LocalQuorum, One, Quorum};
 
-use super::{Action, Fault, Plan, RUN_MS_MAX, RequestKind, SessionRequest};
+use super::{Fault, Plan, RUN_MS_MAX, RequestKind};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -14,11 +14,9 @@ const SUSPECTED_AFTER_MS: u64 = 4_000;
 /// Enough nodes, unless their number is given, and enough time. No member could be given up if it had an only copy.
 pub(super) fn cluster(plan: &mut Plan, nodes: Option<usize>) {
     plan.cluster.nodes = nodes.unwrap_or(NODES);
-    plan.cluster
-        .keyspaces
-        .iter_mut()
-        .filter(|space| space.n == 1)
-        .for_each(|space| space.n = plan.cluster.nodes.min(3));
+    for space in plan.cluster.keyspaces.iter_mut().filter(|space| space.n == 1) {
+        space.n = plan.cluster.nodes.min(3);
+    }
     plan.run_ms = RUN_MS_MAX.min(plan.run_ms + SUSPECTED_AFTER_MS);
 }
 
@@ -47,20 +45,14 @@ pub(super) fn cuts(draw: &mut Stream, plan: &mut Plan) {
         [(vec![first], begin_ms, joined_ms), (vec![first, 1 + first % plan.cluster.nodes], joined_ms, end_ms)]
     {
         if from_ms < to_ms && side.len() < plan.cluster.nodes {
-            plan.add_fault(
-                from_ms,
-                Fault::Cut { ways: Cut::Sides { side }, ms: to_ms - from_ms + 1, flap_ms: 0 },
-            );
+            let ms = to_ms - from_ms + 1;
+            plan.add_fault(from_ms, Fault::Cut { ways: Cut::Sides { side }, ms, flap_ms: 0 });
         }
     }
     // With writes below a majority, an absent member counts as a lost disk, and that also excuses some stale reads of a majority.
     if !draw.one_in(3) {
-        for step in &mut plan.steps {
-            if let Action::Ask(ask) | Action::Session(SessionRequest { ask, .. }) = &mut step.act
-                && writes(&ask.what)
-            {
-                ask.level = at_least_majority(ask.level);
-            }
+        for ask in plan.all_requests_mut().filter(|ask| writes(&ask.what)) {
+            ask.level = at_least_majority(ask.level);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Little memory, many checkpoints, slow reads, damaged runs and erasures.
 
-use super::{Action, Fault, Plan, RequestKind, Restart};
+use super::{Fault, Plan, RequestKind, Restart};
 use crate::cluster::Remedy;
 use crate::random::{Stream, pick};
 
@@ -18,14 +18,9 @@ pub(super) fn cold_values(draw: &mut Stream, plan: &mut Plan) {
     storage.changes_bytes_max = draw.one_in(3).then(|| if is_long { 4_000 } else { pick(draw, &[1, 400]) });
     storage.read_us_most = pick(draw, &[100, 3_000, 30_000, if is_long { 100 } else { 150_000 }]);
     storage.lazy_start = !draw.one_in(4);
-    for step in &mut plan.steps {
-        let what = match &mut step.act {
-            Action::Ask(ask) => &mut ask.what,
-            Action::Session(session) => &mut session.ask.what,
-            _ => continue,
-        };
+    for ask in plan.all_requests_mut() {
         // Values up to 16 bytes are never evicted.
-        if let RequestKind::Put { bytes: bytes @ 0, .. } = what {
+        if let RequestKind::Put { bytes: bytes @ 0, .. } = &mut ask.what {
             *bytes = pick(draw, &[0, 20, 20, 20, 200]);
         }
     }
@@ -66,7 +61,7 @@ fn rot(draw: &mut Stream, plan: &mut Plan) {
     for _ in 0..=draw.below(most) {
         let (node, at_ms) = (plan.random_node(draw), draw.below(plan.run_ms));
         if draw.one_in(3) {
-            let back = Restart { after_ms: 20 + draw.below(500), ..Restart::default() };
+            let back = Restart::after(20 + draw.below(500));
             plan.add_fault(at_ms, Fault::Kill { node, back });
         }
         let (bits, place) = (pick(draw, &[1, 1, 3, 10]), draw.below(1 << 32));

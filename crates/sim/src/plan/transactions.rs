@@ -159,10 +159,8 @@ pub(super) fn late_coordinators(draw: &mut Stream, plan: &mut Plan) {
     let Some(clients) = plan.transaction_clients().cloned() else { return };
     // Uneven delays let the steps for different keys overtake each other.
     let more_us = pick(draw, &[1_000, 5_000, 15_000]);
-    plan.add_fault(
-        0,
-        Fault::Weather(LinkConditions { more_us, tailed: draw.one_in(2), ..LinkConditions::default() }),
-    );
+    let weather = LinkConditions { more_us, tailed: draw.one_in(2), ..LinkConditions::default() };
+    plan.add_fault(0, Fault::Weather(weather));
     let (busy_ms, mut at_ms) = (30 + more_us / 100, draw.below(500));
     while at_ms + busy_ms < plan.run_ms {
         let (node, ms) =
@@ -180,7 +178,7 @@ pub(super) fn late_coordinators(draw: &mut Stream, plan: &mut Plan) {
         at_ms += busy_ms;
         let others = (1..=plan.cluster.nodes).filter(|other| *other != node);
         let faults = match draw.below(8) {
-            0 => vec![Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } }],
+            0 => vec![Fault::Kill { node, back: Restart::after(ms) }],
             1 => vec![Fault::Pause { node, ms }],
             2..5 => others.map(|from| Fault::Clog { from, to: node, ms: ms + draw.below(20) }).collect(),
             _ => others.map(|to| Fault::Clog { from: node, to, ms: ms + draw.below(20) }).collect(),

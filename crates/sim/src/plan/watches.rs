@@ -4,7 +4,7 @@ use quorate_types::{Key, Level};
 use serde::{Deserialize, Serialize};
 
 use super::ordinary::{HOT_KEYS, SHORT_DEADLINE_MS};
-use super::{Action, Change, ClientRequest, Fault, Plan, RequestKind, Restart, SessionRequest, Step};
+use super::{Action, Change, ClientRequest, Fault, Plan, RequestKind, Restart, Step};
 use crate::cluster::{ClusterSpec, Tuning};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
@@ -154,10 +154,8 @@ pub(super) fn checkpoints_and_purges(draw: &mut Stream, plan: &mut Plan) {
     tuning.repair_interval_ms = tuning.repair_interval_ms.min((plan.run_ms / 20).max(3_000));
     tuning.clock_skew_max_ms = 100;
     tuning.purge_delay_ms = 2 * (u64::from(SHORT_DEADLINE_MS) + tuning.clock_skew_max_ms);
-    for step in &mut plan.steps {
-        if let Action::Ask(ask) | Action::Session(SessionRequest { ask, .. }) = &mut step.act {
-            ask.time_left_ms = ask.time_left_ms.min(SHORT_DEADLINE_MS);
-        }
+    for ask in plan.all_requests_mut() {
+        ask.time_left_ms = ask.time_left_ms.min(SHORT_DEADLINE_MS);
     }
 }
 
