@@ -62,8 +62,8 @@ use crate::plan::Plan;
 use crate::random::Streams;
 pub use capacity::Capacity;
 use changes::Changes;
-pub(crate) use client::put_body;
 pub use client::{ClientResponse, WriteResult};
+pub(crate) use client::{increment_body, put_body};
 pub use datacenters::Datacenters;
 pub use disks::DiskImage;
 pub(crate) use disks::{files, is_run};
@@ -121,6 +121,12 @@ pub struct Timeout {
     pub what: String,
     /// The timeout.
     pub at_most: Duration,
+}
+
+impl From<Timeout> for String {
+    fn from(timeout: Timeout) -> String {
+        timeout.to_string()
+    }
 }
 
 impl Cluster {
@@ -196,16 +202,13 @@ impl Cluster {
     ) -> Cluster {
         let streams = Streams::new(seed);
         let serial = spec.serial_space().map(|space| spec.keyspaces[space].id());
+        let network = Network::new(streams.number("network", &[]), faults);
         let mut cluster = Cluster {
             membership,
             storage: Storage::default(),
             kernel: Kernel::new(streams, spec.order, Mono(1_000_000_000)),
             replicas: Replicas::default(),
-            links: Links::new(
-                Network::new(streams.number("network", &[]), faults),
-                spec.tuning.protocol,
-                datacenters,
-            ),
+            links: Links::new(network, spec.tuning.protocol, datacenters),
             clients: Clients::default(),
             incidents: Incidents::default(),
             invariants: Invariants::new(listed, Duration::from_millis(spec.tuning.purge_delay_ms), serial),
@@ -474,12 +477,8 @@ impl Cluster {
         };
         self.replicas[k].start(&start)?;
         self.in_process(k, |process, host| {
-            host.kernel.record(
-                k,
-                0,
-                "started",
-                [process.generation().0, process.log.wal().durable_lsn().get()],
-            );
+            let durable = process.log.wal().durable_lsn().get();
+            host.kernel.record(k, 0, "started", [process.generation().0, durable]);
             process.files.wake(host);
             process.hints.start(host);
         });

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, Version, WriteOutcome};
-use quorate_wire::{ExpiryRequest, Failure, RequestBody};
+use quorate_wire::{ChangeId, Command, ExpiryRequest, Failure, RequestBody};
 
 pub use super::responses::ClientResponse;
 
@@ -28,6 +28,11 @@ impl WriteResult {
     pub fn is_written(&self) -> bool {
         self.version().is_some()
     }
+}
+
+/// An increment by 1 that the client sends only once.
+pub(crate) fn increment_body(keyspace: KeyspaceId, key: Bytes) -> RequestBody {
+    RequestBody::Change { keyspace, key, commands: vec![Command::Increment(1)], id: ChangeId::SentOnce }
 }
 
 /// A put of a value that never expires.

@@ -370,35 +370,10 @@ impl Cluster {
         Point::all().filter(|point| point.kind() == Kind::Crash).collect()
     }
 
-    /// Replica `k` loses power at the `operations`-th operation of its disk from now on.
-    pub fn cut_power_after(&mut self, k: usize, operations: u64) {
-        self.replicas[k].machine.disk().cut_power_after(operations);
-    }
-
-    /// The `syncs`-th sync of replica `k` from now on fails, and the unsynced pages are lost.
-    pub fn fail_sync_after(&mut self, k: usize, syncs: u64) {
-        self.replicas[k].machine.disk().fail_sync_after(syncs);
-    }
-
-    /// The `writes`-th write of replica `k` from now on fails.
-    pub fn fail_write_after(&mut self, k: usize, writes: u64) {
-        self.replicas[k].machine.disk().fail_write_after(writes);
-    }
-
-    /// The `syncs`-th sync of a directory of replica `k` from now on fails.
-    pub fn fail_dir_sync_after(&mut self, k: usize, syncs: u64) {
-        self.replicas[k].machine.disk().fail_dir_sync_after(syncs);
-    }
-
-    /// The `writes`-th write of replica `k` from now on goes to a wrong place of its disk.
-    pub fn misdirect_write_after(&mut self, k: usize, writes: u64) {
-        self.replicas[k].machine.disk().misdirect_write_after(writes);
-    }
-
     /// A sector of the disk of replica `k` can't be read. `sector` is its index among those that are not empty, modulo
     /// their number.
     pub fn fail_reads(&mut self, k: usize, sector: u64) {
-        let disk = self.replicas[k].machine.disk();
+        let disk = self.disk(k);
         if let Some((path, offset)) = sector_of(disk, sector) {
             disk.fail_reads_at(path, offset);
         }
@@ -407,25 +382,15 @@ impl Cluster {
     /// The next `reads` reads of some sectors of a file of replica `k` return the data before their last write.
     /// `sector` is the index of the first, as in [`Cluster::fail_reads`].
     pub fn stale_reads(&mut self, k: usize, (sector, sectors): (u64, u64), reads: u64) {
-        let disk = self.replicas[k].machine.disk();
+        let disk = self.disk(k);
         if let Some((path, offset)) = sector_of(disk, sector) {
             disk.stale_reads(path, offset..offset + sectors * SECTOR_BYTES, reads);
         }
     }
 
-    /// Ends all read faults of the disk of replica `k`.
-    pub fn end_read_faults(&mut self, k: usize) {
-        self.replicas[k].machine.disk().end_read_faults();
-    }
-
-    /// One in `one_in` writes of replica `k` is short, and one is interrupted; 0: none.
-    pub fn short_writes(&mut self, k: usize, one_in: u64) {
-        self.replicas[k].machine.disk().short_writes(one_in);
-    }
-
     /// Sets the free space of the disk of replica `k`; `None`: unlimited.
     pub fn set_free_space(&mut self, k: usize, more_bytes: Option<u64>) {
-        let disk = self.replicas[k].machine.disk();
+        let disk = self.disk(k);
         if self.storage.watches_space() {
             disk.tell_room();
         }
@@ -449,14 +414,9 @@ impl Cluster {
         self.replicas[k].replace_disk(image);
     }
 
-    /// Flips bits on the disk of replica `k`. Returns how many.
-    pub fn flip_bits(&mut self, k: usize, bits: u64) -> usize {
-        self.replicas[k].machine.disk().rot(bits).len()
-    }
-
     /// Flips bits in the runs of replica `k`, if it has any. `place` decides which.
     pub fn flip_bits_of_runs(&mut self, k: usize, bits: u64, place: u64) {
-        let (disk, mut random) = (self.replicas[k].machine.disk(), SplitMix::new(place));
+        let (disk, mut random) = (self.disk(k), SplitMix::new(place));
         let runs = files(disk).filter(|(path, bytes)| is_run(path) && !bytes.is_empty());
         let runs: Vec<_> = runs.map(|(path, bytes)| (path, bytes.len())).collect();
         (0..bits).for_each(|_| flip_bit(disk, &runs, &mut random));
@@ -464,13 +424,13 @@ impl Cluster {
 
     /// Flips a bit in the written part of one segment of the hint logs of replica `k`, if it has any.
     pub(crate) fn flip_bit_of_hints(&mut self, k: usize) {
-        let disk = self.replicas[k].machine.disk().clone();
+        let disk = self.disk(k).clone();
         flip_bit(&disk, &hint_segments(&disk), self.replicas[k].machine.random());
     }
 
     /// After a failed start: restores the power, if it was lost. Whether it was.
     pub fn restore_power(&mut self, k: usize) -> bool {
-        let disk = self.replicas[k].machine.disk();
+        let disk = self.disk(k);
         let was_off = disk.is_powered_off();
         if was_off {
             disk.cut_power();

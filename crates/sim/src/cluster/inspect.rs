@@ -14,10 +14,10 @@ use quorate_store::{Held, LostValue};
 use quorate_transport::memory::NetworkStatistics;
 use quorate_types::failpoints::Point;
 use quorate_types::{
-    BucketId, Hits, KeyVote, KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Record, RecordRef,
-    Timestamp, Version,
+    BucketId, Hits, KeyVote, KeyspaceId, Mono, NodeId, Now, PartitionId, Record, RecordRef, Timestamp,
+    Version,
 };
-use quorate_wal::testkit::Fired;
+use quorate_wal::testkit::SimIo;
 use quorate_wire::MemberState;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -79,12 +79,8 @@ impl Cluster {
 
     /// The newest protocol of node `k`.
     pub(crate) fn protocol(&self, k: usize) -> u16 {
-        self.links
-            .protocols
-            .get(&k)
-            .copied()
-            .unwrap_or(self.spec.tuning.protocol)
-            .max(quorate_wire::PROTOCOL_MIN)
+        let own = self.links.protocols.get(&k).copied();
+        own.unwrap_or(self.spec.tuning.protocol).max(quorate_wire::PROTOCOL_MIN)
     }
 
     pub(crate) fn number_of(&self, node: NodeId) -> usize {
@@ -118,11 +114,8 @@ impl Cluster {
 
     /// The replicas of `key` in keyspace number `space`, in the order of the ring, as node numbers from 1.
     pub fn replicas_in(&self, space: usize, key: &[u8]) -> Vec<usize> {
-        self.topology()
-            .replicas(self.bucket_of(space, key))
-            .iter()
-            .map(|id| self.replicas.number_of(*id))
-            .collect()
+        let replicas = self.topology().replicas(self.bucket_of(space, key));
+        replicas.iter().map(|node| self.number_of(*node)).collect()
     }
 
     /// The replicas of `key` in the first keyspace.
@@ -142,19 +135,18 @@ impl Cluster {
     /// Whether all nodes run, and every bucket has the same digest on all its replicas, which equals the recomputed
     /// one.
     pub fn converged(&self) -> bool {
-        (1..=self.spec.nodes).all(|k| self.is_up(k))
-            && self
-                .spec
-                .keyspaces
-                .iter()
-                .all(|space| (0..PARTITIONS as u16).map(PartitionId).all(|at| self.agrees(space.id(), at)))
+        let agrees = |keyspace| PartitionId::all().all(|partition| self.agrees(keyspace, partition));
+        (1..=self.spec.nodes).all(|k| self.is_up(k)) && self.spec.keyspaces.iter().all(|it| agrees(it.id()))
+    }
+
+    /// The digest that `node` keeps for a bucket, and the one that its records give.
+    fn digests_at(&self, node: NodeId, keyspace: KeyspaceId, partition: PartitionId) -> [u128; 2] {
+        self.replicas[self.number_of(node)].running().digests(keyspace, partition)
     }
 
     fn agrees(&self, keyspace: KeyspaceId, partition: PartitionId) -> bool {
         let owners = self.topology().replicas(BucketId { keyspace, partition });
-        let mut digests = owners.iter().flat_map(|id| {
-            self.replicas[self.replicas.number_of(*id)].running().digests(keyspace, partition)
-        });
+        let mut digests = owners.iter().flat_map(|node| self.digests_at(*node, keyspace, partition));
         let first = digests.next();
         digests.all(|digest| Some(digest) == first)
     }
@@ -237,11 +229,8 @@ impl Cluster {
     /// The copy of `key` in keyspace number `space` at replica `k`, which must run.
     pub fn copy_in(&self, space: usize, k: usize, key: &[u8]) -> Option<Record> {
         let token = self.topology().ring().token(key);
-        let held = self.replicas[k].running().store_of(token.partition()).held(
-            self.spec.keyspaces[space].id(),
-            token,
-            key,
-        )?;
+        let store = self.replicas[k].running().store_of(token.partition());
+        let held = store.held(self.spec.keyspaces[space].id(), token, key)?;
         if held.has_siblings() {
             return Some(self.replicas[k].machine.evicted.record(held));
         }
@@ -266,18 +255,9 @@ impl Cluster {
             let (sealed, purged) = (store.sealed(keyspace, partition), store.purged(keyspace, partition));
             // A promise is applied before it is durable, so it can overtake a purge, and keep a vote that a replay drops.
             let may_differ = purged > Timestamp(0) && has_votes;
-            (
-                bucket,
-                (
-                    if may_differ {
-                        0
-                    } else {
-                        process.replayed_digest(&self.spec, &self.replicas[k].machine, bucket)
-                    },
-                    sealed,
-                    purged,
-                ),
-            )
+            let machine = &self.replicas[k].machine;
+            let digest = if may_differ { 0 } else { process.replayed_digest(&self.spec, machine, bucket) };
+            (bucket, (digest, sealed, purged))
         });
         all.filter(|(_, state)| *state != (0, Timestamp(0), Timestamp(0))).collect()
     }
@@ -295,11 +275,8 @@ impl Cluster {
     pub(crate) fn other_copies(&self, k: usize, lost: &LostValue) -> Vec<Option<Ordering>> {
         let (keyspace, partition) = (lost.keyspace, lost.token.partition());
         let version = |k| {
-            self.replicas[k]
-                .running()
-                .store_of(partition)
-                .held(keyspace, lost.token, &lost.key)
-                .map(Held::version)
+            let store = self.replicas[k].running().store_of(partition);
+            store.held(keyspace, lost.token, &lost.key).map(Held::version)
         };
         let topology = self.topology();
         let replicas =
@@ -330,9 +307,9 @@ impl Cluster {
         self.replicas[k].running().files.checkpoints().runs().has_damage()
     }
 
-    /// The faults of the disk of replica `k` that happened so far.
-    pub fn fired(&self, k: usize) -> Fired {
-        self.replicas[k].machine.disk().fired()
+    /// The disk of replica `k`, on which faults can be planned.
+    pub fn disk(&self, k: usize) -> &SimIo {
+        self.replicas[k].machine.disk()
     }
 
     /// Whether the log of replica `k`, which has started, ends before what was durable when it stopped.
@@ -347,12 +324,12 @@ impl Cluster {
 
     /// A copy of the disk of replica `k`, which may run.
     pub fn disk_image(&self, k: usize) -> DiskImage {
-        DiskImage(files(self.replicas[k].machine.disk()).collect())
+        DiskImage(files(self.disk(k)).collect())
     }
 
     /// Whether replica `k` has found its file `starts` damaged.
     pub(crate) fn has_lost_starts(&self, k: usize) -> bool {
-        self.replicas[k].machine.disk().paths().iter().any(|path| path.ends_with("starts.damaged"))
+        self.disk(k).paths().iter().any(|path| path.ends_with("starts.damaged"))
     }
 
     /// How often replica `k` reached this point, or took this rare branch.
@@ -377,7 +354,7 @@ impl Cluster {
 
     /// Whether replica `k` may have lost hints at a start: a flipped bit looks like a torn tail, or a log was unreadable.
     pub(crate) fn may_have_lost_hints(&self, k: usize) -> bool {
-        self.storage.rotten_hints == Some(k) || self.fired(k).reads_failed > 0
+        self.storage.rotten_hints == Some(k) || self.disk(k).fired().reads_failed > 0
     }
 
     /// What is in flight at replica `k`, as text. `None`: nothing, or it is down.
@@ -434,7 +411,7 @@ impl Cluster {
         let ((found, taken), status) = (hints.counts()?, hints.logs().status());
         let counters = self.counters(k);
         let count = |name| counters.get(name).copied().unwrap_or(0);
-        let disk = self.replicas[k].machine.disk();
+        let disk = self.disk(k);
         let was_correct = disk.fired().reads_stale == 0 && disk.fired().writes_misdirected == 0;
         let is_known = !disk.is_powered_off() && was_correct && !self.may_have_lost_hints(k);
         is_known.then(|| HintCounts {
@@ -521,11 +498,8 @@ impl Cluster {
         let mut digests = Vec::new();
         for space in &self.spec.keyspaces {
             for partition in PartitionId::all() {
-                let digest = running.replayed_digest(
-                    &self.spec,
-                    &self.replicas[k].machine,
-                    BucketId { keyspace: space.id(), partition },
-                );
+                let bucket = BucketId { keyspace: space.id(), partition };
+                let digest = running.replayed_digest(&self.spec, &self.replicas[k].machine, bucket);
                 digests.extend_from_slice(&digest.to_le_bytes());
             }
         }
@@ -539,15 +513,10 @@ impl Cluster {
         for (place, space) in self.spec.keyspaces.iter().enumerate() {
             for partition in PartitionId::all() {
                 let owners = self.topology().replicas(BucketId { keyspace: space.id(), partition });
-                let digests = owners.iter().map(|node| {
-                    (
-                        *node,
-                        self.replicas[self.replicas.number_of(*node)]
-                            .running()
-                            .digests(space.id(), partition),
-                    )
-                });
-                let digests: Vec<_> = digests.collect();
+                let digests: Vec<_> = owners
+                    .iter()
+                    .map(|node| (*node, self.digests_at(*node, space.id(), partition)))
+                    .collect();
                 if digests.iter().all(|(_, digests)| *digests == [0, 0]) {
                     continue;
                 }

@@ -73,10 +73,10 @@ pub(crate) struct Invariants {
     observed: Observed,
     converted: Option<Converted>,
     copies: copies::Copies,
-    intents: Intents,
-    journals: Journals,
-    promises: Promises,
-    purged: Purged,
+    pub intents: Intents,
+    pub journals: Journals,
+    pub promises: Promises,
+    pub purged: Purged,
     requests: requests::Requests,
     single_steps: single_steps::SingleSteps,
     votes: votes::Votes,
@@ -127,16 +127,16 @@ impl Context<'_> {
         self.ring.token(key).partition()
     }
 
+    fn bucket_of(&self, keyspace: KeyspaceId, key: &[u8]) -> BucketId {
+        BucketId { keyspace, partition: self.partition_of(key) }
+    }
+
     fn store_of(&self, k: usize, key: &[u8]) -> &Store {
         self.replicas[k].running().store_of(self.partition_of(key))
     }
 
     fn has_dropped(&self, k: usize, (keyspace, key): &(KeyspaceId, Bytes), version: Version) -> bool {
-        self.logged.has_dropped(
-            k,
-            BucketId { keyspace: *keyspace, partition: self.partition_of(key) },
-            version,
-        )
+        self.logged.has_dropped(k, self.bucket_of(*keyspace, key), version)
     }
 }
 
@@ -174,22 +174,6 @@ impl Invariants {
 
     pub fn violations(&self) -> &[String] {
         &self.observed.violations
-    }
-
-    pub fn intents(&self) -> &Intents {
-        &self.intents
-    }
-
-    pub fn journals(&self) -> &Journals {
-        &self.journals
-    }
-
-    pub fn promises(&self) -> &Promises {
-        &self.promises
-    }
-
-    pub fn purged(&self) -> &Purged {
-        &self.purged
     }
 
     /// The receiver of each message that has carried a write from one data centre to another.
@@ -268,15 +252,11 @@ impl Invariants {
     }
 
     pub fn on_arrival(&mut self, now: Mono, replicas: &Replicas, route: Route, message: &PeerMessage) {
+        let Route { link, shard, peer } = route;
         match message {
             _ if self.have_ended => {}
-            PeerMessage::Vote(vote) => self.votes.note_vote(route.peer, vote),
-            _ => self.requests.note_read(
-                &self.observed.context(now, replicas),
-                route.link,
-                route.shard,
-                message,
-            ),
+            PeerMessage::Vote(vote) => self.votes.note_vote(peer, vote),
+            _ => self.requests.note_read(&self.observed.context(now, replicas), link, shard, message),
         }
     }
 
@@ -343,12 +323,7 @@ impl Invariants {
             match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
                     self.promises.check_write(cx, k, keyspace, key, record);
-                    self.purged.note_record(
-                        k,
-                        BucketId { keyspace, partition: cx.partition_of(key) },
-                        key,
-                        record,
-                    );
+                    self.purged.note_record(k, cx.bucket_of(keyspace, key), key, record);
                 }
                 Ok(LogEntry::Truncation { keyspace, mark }) => {
                     self.requests.note_truncation(k, keyspace, mark.version());

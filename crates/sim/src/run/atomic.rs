@@ -70,10 +70,8 @@ pub(super) fn value_of(request: u64) -> i64 {
 
 impl AtomicKeys {
     pub fn new(cx: &Context<'_>) -> AtomicKeys {
-        let requests = cx
-            .plan
-            .requests()
-            .filter(|request| request.what.is_atomic() && !matches!(request.what, RequestKind::Program(_)));
+        let is_change = |what: &RequestKind| what.is_atomic() && !matches!(what, RequestKind::Program(_));
+        let requests = cx.plan.requests().filter(|request| is_change(&request.what));
         let keys = requests.map(|request| (cx.key(request.space, &request.key), AtomicKey::default()));
         AtomicKeys { keys: keys.collect(), sent: BTreeMap::new() }
     }
@@ -369,11 +367,8 @@ impl AtomicKey {
 /// out what a truncation may have deleted, and the second what one has deleted.
 fn miscounted(operations: &[Operation], truncations: &[Truncation]) -> Option<String> {
     let sum = |counts: &dyn Fn(&Operation) -> bool| -> i64 {
-        operations
-            .iter()
-            .filter(|one| counts(one))
-            .map(|one| if let Action::Increment(by) = one.action { by } else { 0 })
-            .sum()
+        let increment = |one: &Operation| if let Action::Increment(by) = one.action { by } else { 0 };
+        operations.iter().filter(|one| counts(one)).map(increment).sum()
     };
     operations.iter().find_map(|operation| {
         let (ended, Answer::Value(value)) = operation.answer? else { return None };

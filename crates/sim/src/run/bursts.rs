@@ -312,10 +312,8 @@ impl Running {
     /// B2.
     fn check_recovery(&self, cx: &mut Context<'_>, healthy_from: Mono) {
         let has_recovered = healthy_from <= self.in_phase.since;
-        if !cx.must_judge(
-            Rule::B2,
-            [(Excuse::Faults, !has_recovered), (Excuse::Waiting, self.meets_slow_commands(cx))],
-        ) {
+        let excuses = [(Excuse::Faults, !has_recovered), (Excuse::Waiting, self.meets_slow_commands(cx))];
+        if !cx.must_judge(Rule::B2, excuses) {
             return;
         }
         cx.count("recovery from a burst checked");

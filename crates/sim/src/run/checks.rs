@@ -369,7 +369,7 @@ fn count_at_end(cx: &mut Context<'_>) {
             cx.add_counters(k);
             check_slices(cx, k);
         }
-        let fired = cx.cluster.fired(k);
+        let fired = cx.cluster.disk(k).fired();
         for (name, count) in [
             ("sync failed", fired.syncs_failed),
             ("write failed", fired.writes_failed),

@@ -232,10 +232,9 @@ impl<'a> Context<'a> {
         by: usize,
     ) -> impl Iterator<Item = Vec<usize>> {
         let bucket = self.bucket_of(key);
-        let groups = self
-            .topologies()
-            .after(0)
-            .flat_map(move |it| counted_groups(it, bucket, level, it.datacenter_of(node_id(by))));
+        let topologies = self.topologies().after(0);
+        let groups =
+            topologies.flat_map(move |it| counted_groups(it, bucket, level, it.datacenter_of(node_id(by))));
         groups.map(|group| group.into_iter().map(|node| self.cluster.number_of(node)).collect())
     }
 
@@ -252,7 +251,7 @@ impl<'a> Context<'a> {
 
     pub fn ballots(&self, key: &Key) -> Option<&BTreeSet<Timestamp>> {
         let keyspace = self.plan.cluster.keyspaces[key.space].id();
-        self.cluster.invariants().promises().ballots(keyspace, key.name.as_bytes())
+        self.cluster.invariants().promises.ballots(keyspace, key.name.as_bytes())
     }
 
     /// The number of undelivered hints on all running nodes.
@@ -274,7 +273,7 @@ impl<'a> Context<'a> {
         let incarnation = self.cluster.incarnation(by);
         let session = client << 32 | (by as u64) << 24 | incarnation;
         self.senders.insert((session, request.number), sender);
-        self.cluster.send_traced(session, by, request.clone(), None);
+        self.cluster.send_in(session, by, request.clone());
         Sent { by, incarnation, session, request }
     }
 

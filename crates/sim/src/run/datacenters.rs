@@ -16,7 +16,7 @@ use super::given_up::is_absent;
 use super::recorder::Key;
 use super::requests::{Intent, Op};
 use super::timeline::{Cause, NEVER, Span};
-use crate::cluster::{REPAIR_INTERVAL_MS, node_id};
+use crate::cluster::node_id;
 use crate::history::{DatacentersEvent, Event, NodeLocation, Outcome};
 use crate::plan::{Action, RequestKind};
 use crate::rules::{Excuse, Rule};
@@ -134,7 +134,7 @@ fn check_reads_stay_local(cx: &mut Context<'_>) {
     if plan.has_changes()
         || plan.may_lose_state()
         || plan.has_watchers()
-        || plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
+        || plan.has_repair()
         || plan.requests().any(|request| request.what == RequestKind::Explain)
     {
         return;

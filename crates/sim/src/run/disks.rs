@@ -124,7 +124,7 @@ impl Disks {
     }
 
     fn flip_bits(&mut self, cx: &mut Context<'_>, k: usize, bits: u64) {
-        cx.cluster.flip_bits(k, bits);
+        cx.cluster.disk(k).rot(bits);
         self.ever_rotten.insert(k);
         // The last batch of a hint log may be lost too: it can't be distinguished from a torn tail.
         self.stopped.remove(&k);
@@ -160,7 +160,7 @@ impl Disks {
 
     /// Takes into account which disk faults happened so far: they say nothing about the next start.
     pub fn note_faults(&mut self, cx: &mut Context<'_>, k: usize) {
-        let fired = cx.cluster.fired(k);
+        let fired = cx.cluster.disk(k).fired();
         let known = self.known_faults.insert(k, fired).unwrap_or_default();
         if fired.writes_misdirected > known.writes_misdirected {
             self.misdirected.insert(k);
@@ -181,7 +181,8 @@ impl Disks {
     }
 
     fn has_new_stale_reads(&self, cx: &Context<'_>, k: usize) -> bool {
-        cx.cluster.fired(k).reads_stale > self.known_faults.get(&k).map_or(0, |known| known.reads_stale)
+        cx.cluster.disk(k).fired().reads_stale
+            > self.known_faults.get(&k).map_or(0, |known| known.reads_stale)
     }
 
     fn is_visibly_corrupt(&self, k: usize) -> bool {
@@ -190,7 +191,7 @@ impl Disks {
 
     /// Whether a read of the disk of node `k` may ever have failed or returned wrong data.
     pub fn had_bad_reads(&self, cx: &Context<'_>, k: usize) -> bool {
-        self.ever_rotten.contains(&k) || had_wrong_data(cx, k) || cx.cluster.fired(k).reads_failed > 0
+        self.ever_rotten.contains(&k) || had_wrong_data(cx, k) || cx.cluster.disk(k).fired().reads_failed > 0
     }
 
     /// Records the hint counts of node `k`, which runs, unless its disk is corrupt.
@@ -344,7 +345,7 @@ pub(super) fn check_slices(cx: &mut Context<'_>, k: usize) {
 
 /// Whether the disk of node `k` ever returned other data than was written: then its hints can't be counted.
 fn had_wrong_data(cx: &Context<'_>, k: usize) -> bool {
-    let fired = cx.cluster.fired(k);
+    let fired = cx.cluster.disk(k).fired();
     fired.reads_stale > 0 || fired.writes_misdirected > 0
 }
 

@@ -67,7 +67,7 @@ fn beginning(bytes: &[u8]) -> Option<&[u8]> {
 
 fn check_files(cx: &mut Context<'_>, k: usize, dead: &DeadValues) {
     cx.add("erased value checked", dead.len() as u64);
-    let disk = cx.cluster.replica(k).machine.disk();
+    let disk = cx.cluster.disk(k);
     let after_power_cut = disk.fork(cx.plan.seed);
     after_power_cut.cut_power();
     // docs/operations/storage.md: "`wal/*.damaged` | Delete them."

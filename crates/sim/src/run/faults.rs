@@ -105,8 +105,8 @@ impl Faults {
     fn lasting_disk_fault(&mut self, cx: &mut Context<'_>, processes: &mut Processes, fault: &Fault) {
         let (node, ms, undo): (_, _, Undo) = match *fault {
             Fault::ShortWrites { node, one_in, ms } => {
-                cx.cluster.short_writes(node, one_in);
-                (node, ms, |cluster, k| cluster.short_writes(k, 0))
+                cx.cluster.disk(node).short_writes(one_in);
+                (node, ms, |cluster, k| cluster.disk(k).short_writes(0))
             }
             Fault::Full { node, room_bytes, ms } => {
                 cx.cluster.set_free_space(node, Some(room_bytes));
@@ -114,11 +114,11 @@ impl Faults {
             }
             Fault::FailReads { node, sector, ms } => {
                 cx.cluster.fail_reads(node, sector);
-                (node, ms, Cluster::end_read_faults)
+                (node, ms, |cluster, k| cluster.disk(k).end_read_faults())
             }
             Fault::StaleReads { node, sector, sectors, reads, ms } => {
                 cx.cluster.stale_reads(node, (sector, sectors), reads);
-                (node, ms, Cluster::end_read_faults)
+                (node, ms, |cluster, k| cluster.disk(k).end_read_faults())
             }
             Fault::MemoryFull { node, ms } => {
                 cx.cluster.set_index_bytes_max(node, Some(0));

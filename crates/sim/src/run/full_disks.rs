@@ -26,8 +26,7 @@ pub(super) fn fill_and_recover(cluster: &mut Cluster, remedy: Remedy) -> Result<
     client.create_keyspaces()?;
     let (full, keys) = client.fill()?;
     // Only the space of its reserve is left to it, and it may be using that just now.
-    let reserve =
-        files(client.cluster.replica(full).machine.disk()).find(|(path, _)| path.ends_with("reserve"));
+    let reserve = files(client.cluster.disk(full)).find(|(path, _)| path.ends_with("reserve"));
     let held = reserve.map_or(0, |(_, bytes)| bytes.len() as u64);
     client.cluster.set_free_space(full, Some(RESERVE_BYTES - held));
     client.recover(remedy, full, (0..keys).map(key))
@@ -50,10 +49,8 @@ impl Client<'_> {
         let mut edit = KeyspaceEdit::default();
         edit.n = Some(self.members.len().min(3));
         for name in [FILLER, KEPT] {
-            self.change(
-                self.members[0],
-                Change::CreateKeyspace { name: name.to_owned(), edit: edit.clone() },
-            )?;
+            let creation = Change::CreateKeyspace { name: name.to_owned(), edit: edit.clone() };
+            self.change(self.members[0], creation)?;
         }
         self.write("a write before the nodes fill", self.members[0], &put(KEPT, 0))
     }

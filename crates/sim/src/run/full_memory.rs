@@ -63,23 +63,18 @@ fn fill(client: &mut Client<'_>, running: &[usize]) -> Result<(Vec<Bytes>, Vec<B
         let put = put_body(KeyspaceId::of_name(FILLER), key.clone(), "v".into(), Level::Quorum);
         let request = client.cluster.request(put);
         let response = client.cluster.ask(k, request);
+        let mut refusals = response.receipt.iter().flat_map(|it| &it.refused);
+        let is_full = refusals.any(|(_, why)| matches!(why, Refusal::MemoryFull));
         match response.body {
             ResponseBody::Failed(_, Failure::Refused(Refusal::MemoryFull)) => {
                 refused.push(key);
             }
             // Rare branches close links, and that makes a write indeterminate too.
             ResponseBody::Write(WriteOutcome::Indeterminate { .. })
-                if !client.cluster.spec().tuning.rare_branches
-                    && response
-                        .receipt
-                        .iter()
-                        .flat_map(|it| &it.refused)
-                        .any(|(_, why)| matches!(why, Refusal::MemoryFull)) =>
+                if is_full && !client.cluster.spec().tuning.rare_branches =>
             {
-                return Err(format!(
-                    "a new key through n{k} is neither written nor refused: {:?}",
-                    response.receipt
-                ));
+                let receipt = response.receipt;
+                return Err(format!("a new key through n{k} is neither written nor refused: {receipt:?}"));
             }
             _ => accepted.push(key),
         }

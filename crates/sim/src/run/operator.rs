@@ -158,15 +158,13 @@ impl Operator {
         }
         record_layout(cx, new);
         for k in cx.nodes() {
-            let has_disk = old.member(node_id(k)).is_some_and(|member| member.disk.is_some());
+            let node = node_id(k);
+            let has_disk = old.member(node).is_some_and(|member| member.disk.is_some());
             cx.add(
                 "member given up by replace_after",
-                (is_absent(new, node_id(k)) && !is_absent(old, node_id(k))).into(),
+                (is_absent(new, node) && !is_absent(old, node)).into(),
             );
-            if has_disk
-                && counts_as_lost_disk(cx, new, node_id(k))
-                && !counts_as_lost_disk(cx, old, node_id(k))
-            {
+            if has_disk && counts_as_lost_disk(cx, new, node) && !counts_as_lost_disk(cx, old, node) {
                 cx.count("member declared lost");
                 cx.record_loss(k, LossKind::GivenUp);
             }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_status::{ClusterHealth, Demand};
 use quorate_types::{Level, WriteOutcome};
-use quorate_wire::{ChangeId, Command, KeyspaceSpec, Request, RequestBody, ResponseBody};
+use quorate_wire::{KeyspaceSpec, Request, RequestBody, ResponseBody};
 
 use super::context::Context;
 use super::status::{DEADLINE_MS, PATIENCE, PAUSE, has_hidden_fault, is_answer, members, status};
-use crate::cluster::{Cluster, node_id, put_body};
+use crate::cluster::{Cluster, increment_body, node_id, put_body};
 use crate::cuts::Cut;
 use crate::plan::random_cut;
 use crate::random::{Stream, Streams, pick};
@@ -129,11 +129,6 @@ fn body(spec: &KeyspaceSpec, demand: Demand, key: Bytes) -> RequestBody {
     match demand {
         Demand::Read(level) => RequestBody::Get { keyspace, key, level: Some(level) },
         Demand::Write(level) => put_body(keyspace, key, value, level),
-        Demand::CompareAndSet => RequestBody::Change {
-            keyspace,
-            key,
-            commands: vec![Command::Increment(1)],
-            id: ChangeId::SentOnce,
-        },
+        Demand::CompareAndSet => increment_body(keyspace, key),
     }
 }

@@ -42,19 +42,21 @@ impl Processes {
         let cluster = &mut cx.cluster;
         match *fault {
             Fault::CutPowerAfter { node, operations, back } => {
-                cluster.cut_power_after(restarting(node, back), operations);
+                cluster.disk(restarting(node, back)).cut_power_after(operations);
             }
             Fault::CrashAt { node, point, nth, moment, back } => {
                 cluster.crash_at(restarting(node, back), point, nth, moment);
             }
-            Fault::FailSync { node, syncs, back } => cluster.fail_sync_after(restarting(node, back), syncs),
+            Fault::FailSync { node, syncs, back } => {
+                cluster.disk(restarting(node, back)).fail_sync_after(syncs);
+            }
             Fault::FailDirSync { node, syncs, back } => {
-                cluster.fail_dir_sync_after(restarting(node, back), syncs);
+                cluster.disk(restarting(node, back)).fail_dir_sync_after(syncs);
             }
             Fault::FailWrite { node, writes, back } => {
-                cluster.fail_write_after(restarting(node, back), writes);
+                cluster.disk(restarting(node, back)).fail_write_after(writes);
             }
-            Fault::MisdirectWrite { node, writes } => cluster.misdirect_write_after(node, writes),
+            Fault::MisdirectWrite { node, writes } => cluster.disk(node).misdirect_write_after(writes),
             _ => return false,
         }
         true
@@ -168,7 +170,7 @@ impl Processes {
                 cx.cluster.set_protocol(k, cx.plan.cluster.tuning.protocol);
             }
             if let Some(operations) = back.dark_after.filter(|_| !cx.is_quiescent) {
-                cx.cluster.cut_power_after(k, operations);
+                cx.cluster.disk(k).cut_power_after(operations);
             }
             if back.unseen {
                 cx.cluster.hide(k);

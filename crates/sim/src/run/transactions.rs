@@ -320,7 +320,7 @@ impl Run<'_> {
 /// Some of the strings that transactions have written.
 pub(super) fn written_keys(cx: &Context<'_>) -> Vec<Key> {
     let of_space = |space: usize| {
-        let keys = cx.cluster.invariants().intents().keys_of(cx.plan.cluster.keyspaces[space].id());
+        let keys = cx.cluster.invariants().intents.keys_of(cx.plan.cluster.keyspaces[space].id());
         let strings = keys.filter(|key| !is_decision_key(key) && matches!(key.last(), Some(b'a'..=b'c')));
         strings.take(12).map(move |key| Key { space, name: String::from_utf8_lossy(key).into() })
     };

@@ -91,7 +91,7 @@ fn a_cluster_is_founded_once_under_faults_of_network_and_power() {
         );
         for round in 0..12 {
             let k = 1 + (seed as usize + round) % 4;
-            cluster.cut_power_after(k, 1 + (seed * 7 + round as u64 * 5) % 40);
+            cluster.disk(k).cut_power_after(1 + (seed * 7 + round as u64 * 5) % 40);
             cluster.run_for(Duration::from_millis(150));
             if !cluster.is_up(k) {
                 cluster.restart(k);

@@ -94,7 +94,7 @@ impl Copies {
             }
             PeerMessage::Writes(batch) => {
                 for hint in batch.writes.iter().filter(|write| write.purpose == Purpose::Hint) {
-                    let bucket = BucketId { keyspace: hint.keyspace, partition: cx.partition_of(&hint.key) };
+                    let bucket = cx.bucket_of(hint.keyspace, &hint.key);
                     self.handed_over.insert((sender, bucket));
                 }
             }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_store::log::LogEntry;
 use quorate_types::intent::{Commit, Intent, TransactionId, is_decision_key};
-use quorate_types::{BucketId, KeyspaceId, Level, NodeId, ReadOutcome, Record, RecordRef, Version};
+use quorate_types::{KeyspaceId, Level, NodeId, ReadOutcome, Record, RecordRef, Version};
 use quorate_wire::{PageOutcome, ResponseBody};
 
 use super::{Context, counted_groups};
@@ -142,7 +142,7 @@ impl Intents {
 
 /// Whether a majority of the replicas certainly has a key with this `version` on disk.
 fn is_chosen(cx: &Context<'_>, id: &KeyId, version: Version) -> bool {
-    let bucket = BucketId { keyspace: id.0, partition: cx.partition_of(&id.1) };
+    let bucket = cx.bucket_of(id.0, &id.1);
     // A future replica drops its copy if the move begins again.
     let has_kept = |node| !cx.has_dropped(cx.replicas.number_of(node), id, version);
     let has_it = |node: &&NodeId| cx.logged.newest_synced(**node, id) == Some(version) && has_kept(**node);

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use quorate_node::StartQueue;
 use quorate_serial::journal_key;
 use quorate_types::Mono;
-use quorate_wire::{ChangeId, Command, Request, RequestBody};
+use quorate_wire::{Request, RequestBody};
 
 use super::BURST_KEYS;
 use crate::cluster::responses::ClientResponse;
-use crate::cluster::{ClientKind, put_body};
+use crate::cluster::{ClientKind, increment_body, put_body};
 use crate::plan::{Burst, BurstKind};
 use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
@@ -39,6 +39,7 @@ const SILENCE_MAX: Duration = Duration::from_mins(1);
 const ANSWERS_TO_OTHERS_MAX: u64 = 500;
 
 /// The connections of one burst.
+#[derive(Default)]
 pub(super) struct Clients {
     /// The session of the first connection. The others have the following ones.
     first_session: u64,
@@ -50,6 +51,7 @@ pub(super) struct Clients {
     longest_passed_over: Duration,
 }
 
+#[derive(Default)]
 struct Connection {
     node: usize,
     shard: usize,
@@ -81,23 +83,13 @@ impl Clients {
                     shard,
                     is_first: at == 0,
                     incarnation,
-                    excused_until: Mono(0),
-                    unsent: 0,
-                    last_number: 0,
-                    unanswered: BTreeSet::new(),
                     heard: cx.now(),
-                    answers_to_others: 0,
+                    ..Connection::default()
                 }));
             }
         }
         let (first_session, key) = (CLIENT << 32 | number << 12, number << 32);
-        Clients {
-            first_session,
-            connections,
-            started: VecDeque::new(),
-            key,
-            longest_passed_over: Duration::ZERO,
-        }
+        Clients { first_session, connections, key, ..Clients::default() }
     }
 
     /// Whether `session` is that of any burst.
@@ -155,12 +147,8 @@ impl Clients {
                 let body = request(cx, burst, connection.next_key(cx, &mut self.key));
                 let (number, time_left_ms) = (connection.on_sent(cx.now()), TIME_LEFT.as_millis() as u32);
                 cx.cluster.set_client_kind(session, connection.node, kind);
-                cx.cluster.send_traced(
-                    session,
-                    connection.node,
-                    Request { number, time_left_ms, want_receipt: false, body },
-                    None,
-                );
+                let request = Request { number, time_left_ms, want_receipt: false, body };
+                cx.cluster.send_in(session, connection.node, request);
                 has_sent = true;
             }
         }
@@ -187,9 +175,8 @@ impl Clients {
     }
 
     fn index_of(&self, session: u64) -> Option<usize> {
-        usize::try_from(session.checked_sub(self.first_session)?)
-            .ok()
-            .filter(|index| *index < self.connections.len())
+        let index = usize::try_from(session.checked_sub(self.first_session)?).ok()?;
+        (index < self.connections.len()).then_some(index)
     }
 
     /// B4. Gives up the requests that are overdue, and those of a node that has stopped.
@@ -302,12 +289,7 @@ fn request(cx: &Context<'_>, burst: &Burst, key: String) -> RequestBody {
     match burst.what {
         BurstKind::Get => RequestBody::Get { keyspace, key, level: Some(burst.level) },
         BurstKind::Put => put_body(keyspace, key, vec![b'.'; burst.bytes].into(), burst.level),
-        BurstKind::Increment => RequestBody::Change {
-            keyspace,
-            key,
-            commands: vec![Command::Increment(1)],
-            id: ChangeId::SentOnce,
-        },
+        BurstKind::Increment => increment_body(keyspace, key),
         BurstKind::Script => {
             RequestBody::Program { keyspace, key: Some(key), program: Box::new(push_script()) }
         }

@@ -75,9 +75,7 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
         let mut actives = members.iter().map(|k| cluster.active_topology(*k));
         actives.all(|active| active.behind.is_empty() && active.topology.aside().is_none())
     };
-    cluster
-        .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
-        .map_err(|late| late.to_string())?;
+    cluster.run_until("the copies are complete", CATCH_UP_MAX, is_complete)?;
     for &k in &members {
         expected.push(put(cx, k, &format!("after-the-restore-{k}"))?);
     }
@@ -88,10 +86,8 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
     watchers.check_after_restore(cx, members[0]);
     cx.count("backup restored");
     cx.add("backup without a member restored", skipped.is_some().into());
-    cx.add(
-        "old disk started before the restored ones",
-        if skipped.is_some() { 0 } else { early.len() as u64 },
-    );
+    let started_early = if skipped.is_some() { 0 } else { early.len() as u64 };
+    cx.add("old disk started before the restored ones", started_early);
     Ok(())
 }
 
@@ -125,11 +121,9 @@ fn purge_without_a_member(
         cluster.kill(member);
     }
     delete(cluster, by, &key)?;
-    cluster
-        .run_until("a key is purged", CATCH_UP_MAX, |cluster| {
-            cluster.copy(others[1], name.as_bytes()).is_none_or(|copy| copy.version.is_of_mark())
-        })
-        .map_err(|late| late.to_string())?;
+    cluster.run_until("a key is purged", CATCH_UP_MAX, |cluster| {
+        cluster.copy(others[1], name.as_bytes()).is_none_or(|copy| copy.version.is_of_mark())
+    })?;
     expected.push((key, Vec::new()));
     if !is_set_aside {
         // The other replicas purge at about the same time.
@@ -138,17 +132,13 @@ fn purge_without_a_member(
         cluster.kill(member);
         cluster.restore_disk(member, &image);
         cluster.restart(member);
-        cluster.run_for(Duration::from_millis(pick(
-            &mut Streams::new(cx.plan.seed).stream("old disk", &[]),
-            &[0, 10, 100, 1_000],
-        )));
+        let mut draw = Streams::new(cx.plan.seed).stream("old disk", &[]);
+        cluster.run_for(Duration::from_millis(pick(&mut draw, &[0, 10, 100, 1_000])));
         cx.count("backup beside an old disk");
         // A backup can't leave out the only copy of a key, so it fails until the member has caught up.
         if cx.cluster.topology().keyspaces().any(|keyspace| keyspace.policy().n == 1) {
             let has_caught_up = |cluster: &Cluster| !cluster.active_topology(member).may_be_old_copy();
-            cx.cluster
-                .run_until("an old disk has caught up", CATCH_UP_MAX, has_caught_up)
-                .map_err(|late| late.to_string())?;
+            cx.cluster.run_until("an old disk has caught up", CATCH_UP_MAX, has_caught_up)?;
         }
         if !cx.cluster.active_topology(member).may_be_old_copy() {
             return Ok(None);
@@ -177,12 +167,8 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     repeat(cluster, by, &RequestBody::Admin(Box::new(add)), PAUSE, is_applied)
         .map_err(|why| format!("the join {why}"))?;
     for space in cluster.spec().keyspaces.clone() {
-        let truncate = RequestBody::Truncate {
-            keyspace: space.id(),
-            level: Some(Level::All),
-            version: None,
-            force: true,
-        };
+        let (keyspace, level) = (space.id(), Some(Level::All));
+        let truncate = RequestBody::Truncate { keyspace, level, version: None, force: true };
         repeat(cluster, by, &truncate, PAUSE, is_written).map_err(|why| format!("a truncation {why}"))?;
     }
     cluster.run_for(PAUSE);

@@ -54,13 +54,8 @@ pub(super) fn check(cx: &mut Context<'_>, how: ReturnKind) {
         };
     // docs/consistency.md: "so `R + W > n` does not guarantee a fresh read there"
     let is_covered = |keyspace: &Placement<'_>| {
-        let groups = counted_groups(
-            &topology,
-            BucketId { keyspace: keyspace.id(), partition: PartitionId(0) },
-            Quorum,
-            None,
-        );
-        groups.iter().all(|group| group.len() >= replicas_min)
+        let bucket = BucketId { keyspace: keyspace.id(), partition: PartitionId(0) };
+        counted_groups(&topology, bucket, Quorum, None).iter().all(|group| group.len() >= replicas_min)
             && !keyspace.entry.was_sloppy
             && (how != ReturnKind::OldMajority || keyspace.spec().is_serial())
     };
@@ -296,9 +291,7 @@ impl Returns<'_> {
         self.cluster.heal_all();
         let (node, epoch) = (self.node, self.topology(self.node).epoch());
         let has_learned = |cluster: &Cluster| cluster.active_topology(node).topology.epoch() > epoch;
-        self.cluster
-            .run_until("the topology is learned", CATCH_UP_MAX, has_learned)
-            .map_err(|late| late.to_string())?;
+        self.cluster.run_until("the topology is learned", CATCH_UP_MAX, has_learned)?;
         if self.draw.one_in(2) {
             self.cluster.cut_power(node);
             self.start(&[node]);
@@ -406,8 +399,6 @@ impl Returns<'_> {
                     && it.topology.aside().is_none()
             })
         };
-        self.cluster
-            .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
-            .map_err(|late| late.to_string())
+        Ok(self.cluster.run_until("the copies are complete", CATCH_UP_MAX, is_complete)?)
     }
 }

@@ -75,7 +75,7 @@ fn check_sizes(cx: &mut Context<'_>) {
         .values()
         .filter_map(|it| Some(it.keyspace(keyspace)?.policy().keys_max))
         .collect();
-    let journals = cx.cluster.invariants().journals();
+    let journals = &cx.cluster.invariants().journals;
     let (mut keys, mut counts) = (BTreeMap::<&Bytes, (Timestamp, Written)>::new(), [0; 2]);
     for (stamp, writes) in journals.commits() {
         keys.retain(|_, (written, _)| !journals.has_flushed_between(*written, *stamp));

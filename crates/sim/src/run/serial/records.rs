@@ -49,7 +49,7 @@ impl Records {
         let (cluster, (space, keyspace)) = (&cx.cluster, cx.cluster.serial_keyspace());
         let marks = cluster.replica(k).shards().iter().filter_map(|it| it.store().truncation(keyspace));
         self.truncated = self.truncated.max(marks.map(TruncationMark::version).max());
-        for key in cluster.invariants().journals().keys() {
+        for key in cluster.invariants().journals.keys() {
             let is_replica = cluster.topology().is_held_by(cluster.bucket_of(space, key), node_id(k));
             if let Some(copy) = cluster.copy_in(space, k, key).filter(|_| is_replica)
                 && self.newest.get(key).is_none_or(|known| known.version < copy.version)

@@ -51,7 +51,7 @@ pub(super) fn has_died_alone(cx: &Context<'_>, space: usize) -> bool {
 /// M4: a record of a transaction that a replica still has, as text.
 pub(super) fn unfinished(cx: &Context<'_>) -> Option<String> {
     cx.spaces().find_map(|space| {
-        let mut keys = cx.cluster.invariants().intents().keys_of(cx.plan.cluster.keyspaces[space].id());
+        let mut keys = cx.cluster.invariants().intents.keys_of(cx.plan.cluster.keyspaces[space].id());
         keys.find_map(|key| {
             let mut replicas =
                 cx.cluster.replicas_in(space, key).into_iter().filter(|k| cx.cluster.is_up(*k));

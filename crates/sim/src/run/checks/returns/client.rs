@@ -102,19 +102,12 @@ impl Written {
         let deleted = (0..KEYS).filter(|number| self.values[*number].is_none()).map(key);
         for (key, level) in deleted.zip([All, Quorum].map(Some).into_iter().cycle()) {
             let (keyspace, partition, limit) = (self.spec.id, cluster.partition_of(&key), 100);
-            let (range, scope) = (
-                KeyRange::all(Direction::Ascending).with_prefix(&key),
-                Box::new(ScanScope::new(key.clone(), Vec::new())),
-            );
+            let range = KeyRange::all(Direction::Ascending).with_prefix(&key);
+            let scope = Box::new(ScanScope::new(key.clone(), Vec::new()));
+            let ordered = RangeRequest { keyspace, range, limit, level, content: ScanContent::Records };
             for body in [
                 RequestBody::Scan { keyspace, partition, start: PageStart::First, limit, level, scope },
-                RequestBody::Range(Box::new(RangeRequest {
-                    keyspace,
-                    range,
-                    limit,
-                    level,
-                    content: ScanContent::Records,
-                })),
+                RequestBody::Range(Box::new(ordered)),
                 RequestBody::Get { keyspace, key: key.clone(), level },
             ] {
                 let is_found = match cluster.call(by, body.clone()) {
@@ -133,10 +126,9 @@ impl Written {
     pub fn renew_alone(&self, cluster: &mut Cluster, by: usize) {
         let (keyspace, expiry, level) = (self.spec.id, ExpiryRequest::TtlMs(1 << 40), Some(One));
         for key in (0..KEYS).filter(|number| self.values[*number].is_none()).map(key) {
-            cluster.call(
-                by,
-                RequestBody::Expire { keyspace, key, expiry, read: level, write: level, version: None },
-            );
+            let body =
+                RequestBody::Expire { keyspace, key, expiry, read: level, write: level, version: None };
+            cluster.call(by, body);
         }
     }
 
