@@ -108,11 +108,8 @@ impl<'a> Call<'a> {
 
     /// Fetches the ring, in at most half of the time left. Boxed, so that the future of every request stays small.
     async fn refresh(&self) {
-        let _ = Box::pin(timeout(
-            self.until.saturating_duration_since(Instant::now()) / 2,
-            self.client.refresh(),
-        ))
-        .await;
+        let half = self.until.saturating_duration_since(Instant::now()) / 2;
+        let _ = Box::pin(timeout(half, self.client.refresh())).await;
     }
 
     async fn attempt(&mut self) -> Step {
@@ -176,18 +173,18 @@ impl<'a> Call<'a> {
         Ok(connection)
     }
 
-    fn on_response(&mut self, node: &Node, coordinator: NodeId, mut response: Response) -> Step {
+    fn on_response(&mut self, node: &Node, coordinator: NodeId, response: Response) -> Step {
         match after_response(&response.body) {
             Decision::Done => {
                 let attempts = self.trail.attempts.len() as u32 + 1;
                 Step::Done(Reply { value: response.body, receipt: response.receipt, coordinator, attempts })
             }
             Decision::Retry(mode, failure) => {
-                self.trail.receipt = response.receipt.take();
+                self.trail.receipt = response.receipt;
                 self.failed_at(node, mode, failure)
             }
             Decision::Fail(failure) => {
-                self.trail.receipt = response.receipt.take();
+                self.trail.receipt = response.receipt;
                 self.ended_at(node, failure)
             }
         }
@@ -211,20 +208,15 @@ impl<'a> Call<'a> {
     }
 
     fn note(&mut self, node: &Node, failure: Failure) {
-        self.trail.attempts.push(Attempt {
-            addr: node.addr().to_owned(),
-            node: node.number(),
-            fate: failure,
-        });
+        let attempt = Attempt { addr: node.addr().to_owned(), node: node.number(), fate: failure };
+        self.trail.attempts.push(attempt);
     }
 
     fn is_over(&self, mode: RetryMode) -> bool {
         let attempts = &self.trail.attempts;
-        let second = attempts
-            .iter()
-            .filter(|attempt| matches!(attempt.fate, Failure::Unavailable { .. } | Failure::ChangeRefused(_)))
-            .count()
-            > 1;
+        let is_refusal =
+            |it: &&Attempt| matches!(it.fate, Failure::Unavailable { .. } | Failure::ChangeRefused(_));
+        let second = attempts.iter().filter(is_refusal).count() > 1;
         self.options.retry == Retries::Never
             || attempts.len() as u32 >= self.client.config().attempts_max
             || (mode == RetryMode::OtherNodeOnce && (second || self.options.coordinator.is_some()))
@@ -239,13 +231,9 @@ impl<'a> Call<'a> {
         if self.needs_addresses() {
             self.refresh().await;
         }
+        let is_tried = |node: &Arc<Node>| self.tried.contains(&node.index);
         let everywhere = self.options.coordinator.is_some()
-            || self
-                .client
-                .routing()
-                .candidates(self.target)
-                .iter()
-                .all(|node| self.tried.contains(&node.index));
+            || self.client.routing().candidates(self.target).iter().all(is_tried);
         if everywhere {
             self.tried.clear();
         }
@@ -277,10 +265,8 @@ impl<'a> Call<'a> {
         {
             return Some(node.clone());
         }
-        let picked = routing
-            .pick(self.target, rotation, good)
-            .or_else(|| routing.pick(self.target, rotation, untried));
-        picked.or_else(|| routing.pick(self.target, rotation, |_| true)).cloned()
+        let pick = |fits: &dyn Fn(&Node) -> bool| routing.pick(self.target, rotation, fits);
+        pick(&good).or_else(|| pick(&untried)).or_else(|| pick(&|_| true)).cloned()
     }
 
     /// Whether more dials could use up the time or the attempts. Behind a forwarded port, only the endpoint can be reached.
@@ -314,13 +300,8 @@ impl<'a> Call<'a> {
     fn failure(&mut self) -> ClientError {
         let trail = Box::new(std::mem::take(&mut self.trail));
         if let Some(LastVersion { version, expires_at_ms, acked, required }) = self.last_version.take() {
-            return ClientError::Indeterminate {
-                acked,
-                required,
-                version: Some(version),
-                expires_at_ms,
-                trail,
-            };
+            let version = Some(version);
+            return ClientError::Indeterminate { acked, required, version, expires_at_ms, trail };
         }
         // The caller repeats a change: a refusal says nothing about its first attempt.
         if let RequestBody::Change { id: ChangeId::Retry(id), .. } = self.request.body {
@@ -333,11 +314,8 @@ impl<'a> Call<'a> {
         let responded =
             |attempt: &&Attempt| sent(attempt) && !matches!(attempt.fate, Failure::Lost | Failure::Silent);
         let last = trail.attempts.iter().rev();
-        let failure = last
-            .clone()
-            .find(responded)
-            .or_else(|| last.clone().find(sent))
-            .map(|attempt| attempt.fate.clone());
+        let decisive = last.clone().find(responded).or_else(|| last.clone().find(sent));
+        let failure = decisive.map(|attempt| attempt.fate.clone());
         self.error_of(failure, trail)
     }
 

@@ -76,16 +76,8 @@ impl Client {
     ) -> Result<Reply<(Written, CausalContext)>, ClientError> {
         let (keyspace, key) = (keyspace(options), Key::new(key)?.into_bytes());
         let (level, expiry, version) = (options.level, options.expiry(), options.version);
-        let context = Box::new(seen.clone());
-        let body = RequestBody::CausalWrite {
-            keyspace,
-            key,
-            value: value.map(Box::new),
-            level,
-            expiry,
-            version,
-            context,
-        };
+        let (value, context) = (value.map(Box::new), Box::new(seen.clone()));
+        let body = RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context };
         let written = |body| match body {
             ResponseBody::SiblingWritten { outcome, context } => Some((Written::of(&outcome)?, *context)),
             ResponseBody::Write(outcome) => {

@@ -186,11 +186,8 @@ impl Client {
         config: ClientConfig,
         credentials: &Credentials,
     ) -> Result<Client, ClientError> {
-        Client::start(
-            Inner::new(credentials.transport(), credentials.login().cloned(), config),
-            Some(datacenter),
-        )
-        .await
+        let inner = Inner::new(credentials.transport(), credentials.login().cloned(), config);
+        Client::start(inner, Some(datacenter)).await
     }
 
     /// As [`Client::connect`], over any transport.
@@ -253,10 +250,7 @@ impl Client {
     }
 
     async fn write(&self, body: RequestBody, options: &Options) -> Result<Reply<Written>, ClientError> {
-        let value = |body| match body {
-            ResponseBody::Write(outcome) => Written::of(&outcome),
-            _ => None,
-        };
+        let value = |body| if let ResponseBody::Write(outcome) = body { Written::of(&outcome) } else { None };
         self.call(body, options, value).await
     }
 
@@ -343,12 +337,8 @@ impl Client {
 
     /// The known nodes of the client's data centre: number, if known, and address.
     pub fn nodes(&self) -> Vec<(Option<NodeId>, String)> {
-        self.inner
-            .routing()
-            .local_nodes()
-            .iter()
-            .map(|node| (node.number(), node.addr().to_owned()))
-            .collect()
+        let routing = self.inner.routing();
+        routing.local_nodes().iter().map(|node| (node.number(), node.addr().to_owned())).collect()
     }
 
     /// Closes all connections, also those of clones. Requests in progress fail, and watches and mirrors end.

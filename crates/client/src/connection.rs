@@ -79,16 +79,9 @@ impl Connection {
             permits_bytes: Semaphore::new(permits_bytes_max as usize),
             permits_bytes_max,
         });
-        (
-            Connection {
-                shared: Arc::clone(&shared),
-                node: welcome.node,
-                ring_hash: welcome.ring_hash,
-                protocol: welcome.protocol,
-                used: AtomicBool::new(false),
-            },
-            drive(EndOnDrop(shared), wire),
-        )
+        let Welcome { node, ring_hash, protocol, .. } = *welcome;
+        let driver = drive(EndOnDrop(Arc::clone(&shared)), wire);
+        (Connection { shared, node, ring_hash, protocol, used: AtomicBool::new(false) }, driver)
     }
 
     /// Whether it is open.

@@ -65,11 +65,7 @@ impl Inner {
         let routing = self.routing();
         let Some(view) = routing.view() else {
             // Without the members, the client can't tell which endpoints are in the data centre.
-            return if named.is_some() {
-                Err(ClientError::NotConnected { trail: Box::default() })
-            } else {
-                Ok(())
-            };
+            return named.map_or(Ok(()), |_| Err(ClientError::NotConnected { trail: Box::default() }));
         };
         if let Some(name) = named {
             self.route_in(name, view, None);
@@ -136,10 +132,8 @@ impl Inner {
             let usable = nodes.iter().filter(|node| !node.is_in_backoff(now));
             usable.filter_map(|node| Some((Arc::clone(node), node.open_connection()?))).collect()
         };
-        let open = [routing.local_nodes(), routing.nodes()]
-            .into_iter()
-            .map(open_among)
-            .find(|open| !open.is_empty())?;
+        let groups = [routing.local_nodes(), routing.nodes()];
+        let open = groups.into_iter().map(open_among).find(|open| !open.is_empty())?;
         let (node, connection) = &open[self.next_rotation() % open.len()];
         self.fetch_ring(node, connection).await
     }

@@ -33,12 +33,10 @@ pub(crate) struct Inner {
 impl Inner {
     pub(crate) fn new(transport: Arc<dyn Transport>, login: Option<Login>, config: ClientConfig) -> Inner {
         let cluster = config.cluster.clone().map_or_else(OnceLock::new, OnceLock::from);
-        let nodes: Vec<_> = config
-            .endpoints
-            .iter()
-            .enumerate()
-            .map(|(index, addr)| Arc::new(Node::new(addr.clone(), index, None, config.connections_per_node)))
-            .collect();
+        let node = |(index, addr): (usize, &String)| {
+            Node::new(addr.clone(), index, None, config.connections_per_node)
+        };
+        let nodes: Vec<_> = config.endpoints.iter().enumerate().map(node).map(Arc::new).collect();
         let seed = config.seed.unwrap_or_else(system_seed);
         Inner {
             node_count: AtomicUsize::new(nodes.len()),

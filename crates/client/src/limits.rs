@@ -37,14 +37,11 @@ pub(crate) fn check(body: &RequestBody) -> Result<(), ClientError> {
 /// Adds the size of a list of commands to the errors that lack it.
 fn with_size(error: WireError, body: &RequestBody) -> ClientError {
     let (count, bytes): (String, usize) = match body {
-        RequestBody::Change { commands, .. } => (
-            format!(
-                "{} commands, more than change_commands_max = {}",
-                commands.len(),
-                Command::PER_CHANGE_MAX
-            ),
-            payload_bytes(body) - size_of_val(&commands[..]),
-        ),
+        RequestBody::Change { commands, .. } => {
+            let (count, most) = (commands.len(), Command::PER_CHANGE_MAX);
+            let bytes = payload_bytes(body) - size_of_val(&commands[..]);
+            (format!("{count} commands, more than change_commands_max = {most}"), bytes)
+        }
         RequestBody::Program { program, .. } => {
             let size = |(words, bytes), instruction: &_| match instruction {
                 Instruction::Command(buffer, spans) => (words + spans.len(), bytes + buffer.len()),

@@ -33,6 +33,7 @@ pub(crate) struct Dialler {
 }
 
 /// The address of a node, the open connections to it, and its recent failures.
+#[derive(Default)]
 pub(crate) struct Node {
     addr: String,
     /// Identifies the node in this client.
@@ -71,11 +72,7 @@ impl Node {
             index,
             number: number.map_or_else(OnceLock::new, OnceLock::from),
             slots: (0..connections.max(1)).map(slot).collect(),
-            next_slot: AtomicUsize::new(0),
-            backoff: Mutex::default(),
-            round_trip_us: AtomicU32::new(0),
-            latency_max_us: AtomicU32::new(0),
-            is_slow: AtomicBool::new(false),
+            ..Node::default()
         }
     }
 
@@ -95,8 +92,8 @@ impl Node {
 
     /// The time that a message takes there and back; `None` if the node was never reached.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
-        Some(Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed).into()))
-            .filter(|time| !time.is_zero())
+        let micros = self.round_trip_us.load(Ordering::Relaxed);
+        (micros > 0).then(|| Duration::from_micros(micros.into()))
     }
 
     /// Records that a request which needs no other node was answered. A busy node must not seem far, so the shortest time counts.
@@ -211,7 +208,7 @@ impl Node {
         if let Some(lineage) = lineage {
             dialler.lineage.admit(lineage).map_err(|refusal| handshake::refused(&wire, refusal))?;
         }
-        let _ = self.number.set(welcome.node);
+        self.set_number(welcome.node);
         let (connection, driver) = Connection::new(wire, &welcome, &dialler.config);
         dialler.drive(driver);
         let connection = Arc::new(connection);

@@ -58,81 +58,71 @@ pub enum Retries {
 impl Options {
     /// Sets the keyspace; the default is `default`.
     #[must_use]
-    pub fn keyspace(mut self, name: &str) -> Options {
-        self.keyspace = Some(KeyspaceId::of_name(name));
-        self
+    pub fn keyspace(self, name: &str) -> Options {
+        Options { keyspace: Some(KeyspaceId::of_name(name)), ..self }
     }
 
     /// Sets the consistency level; the default is that of the keyspace.
     #[must_use]
-    pub fn level(mut self, level: Level) -> Options {
-        self.level = Some(level);
-        self
+    pub fn level(self, level: Level) -> Options {
+        Options { level: Some(level), ..self }
     }
 
     /// Sets the deadline, including retries.
     #[must_use]
-    pub fn deadline(mut self, deadline: Duration) -> Options {
-        self.deadline = Some(deadline);
-        self
+    pub fn deadline(self, deadline: Duration) -> Options {
+        Options { deadline: Some(deadline), ..self }
     }
 
     /// Does not count the time for connecting towards the deadline, so that a short one also suits a distant node.
     /// `connect_timeout` limits that time.
     #[must_use]
-    pub fn excluding_connection_time(mut self) -> Options {
-        self.excludes_connecting = true;
-        self
+    pub fn excluding_connection_time(self) -> Options {
+        Options { excludes_connecting: true, ..self }
     }
 
     /// Sets the coordinator, which may be in any data centre.
     #[must_use]
-    pub fn coordinator(mut self, node: NodeId) -> Options {
-        self.coordinator = Some(node);
-        self
+    pub fn coordinator(self, node: NodeId) -> Options {
+        Options { coordinator: Some(node), ..self }
     }
 
     /// Requests a receipt.
     #[must_use]
-    pub fn with_receipt(mut self) -> Options {
-        self.receipt = Receipts::Wanted;
-        self
+    pub fn with_receipt(self) -> Options {
+        Options { receipt: Receipts::Wanted, ..self }
     }
 
     /// Disables retries.
     #[must_use]
-    pub fn without_retries(mut self) -> Options {
-        self.retry = Retries::Never;
-        self
+    pub fn without_retries(self) -> Options {
+        Options { retry: Retries::Never, ..self }
     }
 
     /// For changes of the topology: accepts a change whose copies don't fit into the disk or memory of a member. The moves to
     /// that member pause until it has room.
     #[must_use]
-    pub fn without_room_check(mut self) -> Options {
-        self.skips_room_check = true;
-        self
+    pub fn without_room_check(self) -> Options {
+        Options { skips_room_check: true, ..self }
     }
 
     /// Sets the time to live of a written value, or of a new counter.
     #[must_use]
-    pub fn ttl(mut self, ttl: Duration) -> Options {
-        self.expiry = Some(ExpiryRequest::TtlMs(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)));
-        self
+    pub fn ttl(self, ttl: Duration) -> Options {
+        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        Options { expiry: Some(ExpiryRequest::TtlMs(ttl_ms)), ..self }
     }
 
     /// Sets when a written value or a new counter expires, in milliseconds since the Unix epoch.
     #[must_use]
-    pub fn expires_at_ms(mut self, at_ms: u64) -> Options {
-        self.expiry = Some(ExpiryRequest::AtMs(at_ms));
-        self
+    pub fn expires_at_ms(self, at_ms: u64) -> Options {
+        Options { expiry: Some(ExpiryRequest::AtMs(at_ms)), ..self }
     }
 
     /// Lets a written value or a new counter never expire, even in a keyspace with a default time to live.
     #[must_use]
-    pub fn without_expiry(mut self) -> Options {
-        self.expiry = Some(ExpiryRequest::Never);
-        self
+    pub fn without_expiry(self) -> Options {
+        Options { expiry: Some(ExpiryRequest::Never), ..self }
     }
 
     pub(crate) fn expiry(&self) -> ExpiryRequest {
@@ -141,8 +131,7 @@ impl Options {
 
     /// For writes: repeats the write that got this version. Set the absolute expiry of that reply, too.
     #[must_use]
-    pub fn version(mut self, version: Version) -> Options {
-        self.version = Some(version);
-        self
+    pub fn version(self, version: Version) -> Options {
+        Options { version: Some(version), ..self }
     }
 }

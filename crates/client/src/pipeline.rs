@@ -110,8 +110,7 @@ impl Pipeline {
     /// Doubles the table. Numbers in different slots remain so.
     fn grow(&mut self) {
         let size = (self.slots.len() * 2).max(SLOTS_MIN);
-        let mut slots: Vec<Option<Slot>> = Vec::new();
-        slots.resize_with(size, || None);
+        let slots = (0..size).map(|_| None).collect();
         for slot in std::mem::replace(&mut self.slots, slots).into_iter().flatten() {
             let number = slot.number;
             *self.slot(number) = Some(slot);
