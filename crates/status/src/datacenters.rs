@@ -87,11 +87,8 @@ impl ClusterStatus {
         for (other, peer) in self.links_from(name) {
             let known = shortest.entry(other).or_default();
             // A link that has not been measured yet reports 0.
-            *known = known
-                .iter()
-                .copied()
-                .chain(peer.alive.then_some(peer.rtt_us))
-                .min_by_key(|us| (*us == 0, *us));
+            let times = known.iter().copied().chain(peer.alive.then_some(peer.rtt_us));
+            *known = times.min_by_key(|us| (*us == 0, *us));
         }
         shortest.into_iter().map(|(other, rtt_us)| (other.to_owned(), rtt_us)).collect()
     }
@@ -113,11 +110,8 @@ fn loss_stops(topology: &Arc<Topology>, lost: DatacenterId) -> Vec<String> {
         }
     }
     let changes = (!network.can_change_topology()).then(|| "changes of the topology".to_owned());
-    keyspaces
-        .iter()
-        .map(|(requests, names)| format!("{requests} in {}", keyspace_list(names)))
-        .chain(changes)
-        .collect()
+    let stops = keyspaces.iter().map(|(requests, names)| format!("{requests} in {}", keyspace_list(names)));
+    stops.chain(changes).collect()
 }
 
 /// The kinds of requests that fail at the default levels of `keyspace`, in a data centre that has copies of it.

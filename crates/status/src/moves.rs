@@ -83,6 +83,11 @@ fn receivers(moves: &Moves) -> String {
     sorted(moves.members.iter().filter(|member| member.incoming > 0).map(|member| &member.name))
 }
 
+/// The size of what has yet to move and the least time that it takes, as texts, if they are known.
+fn work_left(moves: &Moves) -> Option<(String, String)> {
+    Some((bytes(moves.bytes?), age(moves.seconds?.max(1) * 1000)))
+}
+
 /// What a change moves: `2,458 of 12,288 copies move to n5, 3.1 GiB, at least 1m 40s at 32.0 MiB/s`.
 pub fn plan(moves: &Moves) -> String {
     let sum = |of: fn(&MemberMoves) -> u64| moves.members.iter().map(of).sum::<u64>();
@@ -98,14 +103,8 @@ pub fn plan(moves: &Moves) -> String {
         (0, _) => return format!("{} of {} copies are dropped", count(outgoing), count(all)),
         _ => {}
     }
-    let cost = moves.bytes.zip(moves.seconds).map(|(size, seconds)| {
-        format!(
-            ", {}, at least {} at {}/s",
-            bytes(size),
-            age(seconds.max(1) * 1000),
-            bytes(moves.bytes_per_second)
-        )
-    });
+    let rate = bytes(moves.bytes_per_second);
+    let cost = work_left(moves).map(|(size, time)| format!(", {size}, at least {time} at {rate}/s"));
     let all = count(all + incoming - outgoing);
     format!("{} of {all} copies move to {}{}", count(incoming), receivers(moves), cost.unwrap_or_default())
 }
@@ -123,17 +122,9 @@ pub fn progress(topology: &TopologyView, moves: &Moves) -> Option<String> {
         let what = if drops { "a replica to remove" } else { "a home to change" };
         return Some(format!("{} with {what}", counted(moves.partitions, "partition")));
     }
-    let left = moves.bytes.zip(moves.seconds);
-    let left = left
-        .map(|(size, seconds)| format!("; {} and at least {} left", bytes(size), age(seconds.max(1) * 1000)));
-    let (moved, all) = (copies_moved(topology), copies_moved(topology) + moves.copies());
-    Some(format!(
-        "{} of {} copies moved to {}{}",
-        count(moved),
-        count(all),
-        receivers(moves),
-        left.unwrap_or_default()
-    ))
+    let left = work_left(moves).map(|(size, time)| format!("; {size} and at least {time} left"));
+    let (moved, all) = (count(copies_moved(topology)), count(copies_moved(topology) + moves.copies()));
+    Some(format!("{moved} of {all} copies moved to {}{}", receivers(moves), left.unwrap_or_default()))
 }
 
 /// The data that may be missing because members are lost.
@@ -221,12 +212,8 @@ pub fn obstacles_of(node: &NodeStatus, moves: &Moves) -> Vec<String> {
         return values_lost(node).into_iter().collect();
     }
     let unwritable = node.wal.failed.as_ref().map(|why| format!("moves to {} are paused: {why}", node.name));
-    unwritable
-        .or_else(|| pause(node))
-        .into_iter()
-        .chain(oversized_value(node))
-        .chain(values_lost(node))
-        .collect()
+    let paused = unwritable.or_else(|| pause(node));
+    paused.into_iter().chain(oversized_value(node)).chain(values_lost(node)).collect()
 }
 
 pub(crate) fn pause(node: &NodeStatus) -> Option<String> {

@@ -52,10 +52,8 @@ impl Demand {
     pub(crate) fn defaults(spec: &KeyspaceSpec) -> Vec<Demand> {
         let [read, write] = default_levels(spec);
         let differs = !spec.policy.has_siblings() && !spec.is_serial();
-        [Demand::Read(read), Demand::Write(write)]
-            .into_iter()
-            .chain(differs.then_some(Demand::CompareAndSet))
-            .collect()
+        let demands = [Demand::Read(read), Demand::Write(write)];
+        demands.into_iter().chain(differs.then_some(Demand::CompareAndSet)).collect()
     }
 
     /// The names of `demands`, such as `reads and writes`. Equal ones must follow each other.
@@ -136,12 +134,9 @@ impl Network {
         for demand in Demand::defaults(keyspace.spec()) {
             for &through in coordinators.values() {
                 let failing = samples.iter().filter(|(it, _)| !self.serves(keyspace, demand, through, *it));
-                shortages.extend(failing.map(|&(partition, partitions)| Shortage {
-                    demand,
-                    through,
-                    partition,
-                    partitions,
-                }));
+                let shortage =
+                    |&(partition, partitions): &_| Shortage { demand, through, partition, partitions };
+                shortages.extend(failing.map(shortage));
             }
         }
         shortages
@@ -181,10 +176,8 @@ impl Network {
         let mut groups = BTreeMap::new();
         for partition in PartitionId::all() {
             let mut sets = keyspace.replica_sets(partition).sets();
-            groups
-                .entry((sets.next(), sets.next(), keyspace.homes(partition)))
-                .or_insert((partition, 0))
-                .1 += 1;
+            let group = (sets.next(), sets.next(), keyspace.homes(partition));
+            groups.entry(group).or_insert((partition, 0)).1 += 1;
         }
         groups.into_values().collect()
     }

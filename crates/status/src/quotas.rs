@@ -32,12 +32,8 @@ impl ClusterStatus {
             let used = self.reports_of(id).filter_map(|it| it.quota_used.get(limit.name()));
             Some(Quota { setting: limit.name(), used: *used.max()?, max })
         };
-        placement
-            .iter()
-            .flat_map(|it| it.spec().quotas())
-            .filter(|(_, max)| *max > 0)
-            .filter_map(quota)
-            .collect()
+        let limits = placement.iter().flat_map(|it| it.spec().quotas());
+        limits.filter(|(_, max)| *max > 0).filter_map(quota).collect()
     }
 }
 
@@ -48,10 +44,12 @@ impl Quota {
 
     /// Such as `900 of 1,000 keys (90 %)`.
     pub fn text(&self) -> String {
-        if self.setting == Limit::QuotaBytes.name() {
-            format!("{} of {} ({} %)", bytes(self.used), bytes(self.max), self.percent())
+        let is_size = self.setting == Limit::QuotaBytes.name();
+        let [used, max] = if is_size {
+            [self.used, self.max].map(bytes)
         } else {
-            format!("{} of {} ({} %)", count(self.used), counted(self.max, "key"), self.percent())
-        }
+            [count(self.used), counted(self.max, "key")]
+        };
+        format!("{used} of {max} ({} %)", self.percent())
     }
 }
