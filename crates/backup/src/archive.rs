@@ -51,10 +51,8 @@ impl Archive {
         let (number, nodes) = match &index {
             Some(index) => {
                 let number = wanted.unwrap_or(index.newest.number);
-                let entry = index
-                    .entries()
-                    .find(|entry| entry.number == number)
-                    .ok_or_else(|| Refused::NoSuchBackup { dir: dir.to_owned(), number })?;
+                let entry = index.entries().find(|entry| entry.number == number);
+                let entry = entry.ok_or_else(|| Refused::NoSuchBackup { dir: dir.to_owned(), number })?;
                 (Some(number), entry.nodes.clone())
             }
             None if has("MANIFEST") && wanted.is_none() => {
@@ -67,11 +65,8 @@ impl Archive {
 
     /// Lets the `cluster` with `topology` make its backups here, if it has replaced the one that made these.
     pub(crate) fn admit_successor(&self, cluster: &str, topology: &Topology) -> Result<(), Error> {
-        if !self
-            .index
-            .as_ref()
-            .is_some_and(|index| index.cluster == cluster && index.is_of_other_founding(topology))
-        {
+        let is_earlier = |index: &Index| index.cluster == cluster && index.is_of_other_founding(topology);
+        if !self.index.as_ref().is_some_and(is_earlier) {
             return Ok(());
         }
         // The lock of a directory is held already.

@@ -76,11 +76,8 @@ impl Contents {
         skip: &[String],
         keyspace: Option<&str>,
     ) -> Result<Contents, Error> {
-        let nodes = archive
-            .nodes
-            .iter()
-            .filter(|node| (only.is_empty() || only.contains(node)) && !skip.contains(node));
-        let nodes: Vec<String> = nodes.cloned().collect();
+        let is_selected = |node: &&String| (only.is_empty() || only.contains(node)) && !skip.contains(node);
+        let nodes: Vec<String> = archive.nodes.iter().filter(is_selected).cloned().collect();
         if nodes.is_empty() || only.iter().chain(skip).any(|node| !archive.nodes.contains(node)) {
             return Err(Refused::Selection { known: archive.nodes.clone() }.into());
         }
@@ -132,12 +129,8 @@ impl Contents {
 
     fn new(sources: Vec<Source>, keyspace: Option<&str>, damage: Damage) -> Result<Contents, Error> {
         let keyspaces = keyspaces(&sources[0], keyspace)?;
-        Ok(Contents {
-            sources: sources.into_iter().map(Arc::new).collect(),
-            keyspaces,
-            damage,
-            not_read: None,
-        })
+        let sources = sources.into_iter().map(Arc::new).collect();
+        Ok(Contents { sources, keyspaces, damage, not_read: None })
     }
 
     /// The selected keyspaces, as they are in the snapshots.

@@ -122,12 +122,8 @@ impl Gap {
                 }
             }
             if missing + incomplete > 0 {
-                gaps.push(Gap {
-                    keyspace: keyspace.spec().name.clone(),
-                    missing,
-                    incomplete,
-                    absent: absent.clone(),
-                });
+                let keyspace = keyspace.spec().name.clone();
+                gaps.push(Gap { keyspace, missing, incomplete, absent: absent.clone() });
             }
         }
         gaps

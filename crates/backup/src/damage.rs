@@ -58,10 +58,8 @@ impl Damage {
         };
         let of_keyspace = |spec: &KeyspaceSpec| {
             let mut missing = Examples::default();
-            for bucket in PartitionId::all()
-                .map(|partition| BucketId { keyspace: spec.id, partition })
-                .filter(is_missing)
-            {
+            let buckets = PartitionId::all().map(|partition| BucketId { keyspace: spec.id, partition });
+            for bucket in buckets.filter(is_missing) {
                 missing.add(bucket.partition.to_string());
             }
             missing.if_any().map(|partitions| Damaged::AllCopies { keyspace: spec.name.clone(), partitions })

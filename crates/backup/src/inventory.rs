@@ -177,11 +177,8 @@ fn of_snapshots(
 ) -> Result<Option<Index>, Error> {
     let mut sources = Vec::new();
     for node in nodes {
-        sources.extend(unless_damaged(Source::stored(
-            io,
-            &small_dir(dir, node, number),
-            &node_dir(dir, node),
-        ))?);
+        let source = Source::stored(io, &small_dir(dir, node, number), &node_dir(dir, node));
+        sources.extend(unless_damaged(source)?);
     }
     let Some(topology) = sources.first().map(|source| &source.saved.topology) else { return Ok(None) };
     let mut index = Index::of(&sources, number);

@@ -214,10 +214,8 @@ impl Link {
         let (welcome, theirs) =
             handshake::initiate_as_client(&mut connection, &hello, self.credentials.login(), within).await?;
         if theirs.as_ref().zip(self.lineage).is_some_and(|(theirs, ours)| !theirs.continues(ours)) {
-            return Err(handshake::refused(
-                &connection,
-                HandshakeRefusal::OtherLineage { node: self.node.clone() },
-            ));
+            let refusal = HandshakeRefusal::OtherLineage { node: self.node.clone() };
+            return Err(handshake::refused(&connection, refusal));
         }
         Ok((connection, welcome.protocol, theirs))
     }

@@ -71,7 +71,7 @@ impl Capacity {
     pub(crate) fn can_convert(&self) -> bool {
         let topology = self.cluster.topology.as_ref();
         topology.is_some_and(|topology| topology.is_balanced() && topology.aside().is_none())
-            && self.cluster.lines().iter().all(|line| line.down.is_none() || line.membership.is_lost())
+            && self.members_down() == 0
     }
 
     /// Why a serial keyspace can't write a value of `value_bytes` under `key` as one record, if it can't.
@@ -94,12 +94,7 @@ impl Capacity {
                 || (lacks(Figure::KeysMemoryFreeBytes) && !spec.is_cache())
         };
         let is_new = self.cluster.view.keyspaces.iter().all(|keyspace| keyspace.id != spec.id);
-        let down = self
-            .cluster
-            .lines()
-            .iter()
-            .filter(|line| is_new && line.down.is_some() && !line.membership.is_lost())
-            .count();
+        let down = if is_new { self.members_down() } else { 0 };
         let unusable = (self.cluster.statuses.iter().flatten().filter(is_full).count() + down) as u64;
         (unusable * 2 >= self.copies(spec).max(1) && !spec.policy.sloppy).then(|| {
             format!(
@@ -117,10 +112,8 @@ impl Capacity {
                 .filter(|limit| amount > *limit)
                 .map(|limit| format!("{} {unit}, {name} is {}", count(amount), count(limit)))
         };
-        let sibling_bytes_max = self
-            .record_bytes_max
-            .filter(|_| spec.policy.has_siblings())
-            .map(|max| max / (self.copies(spec) + 1));
+        let record_bytes_max = self.record_bytes_max.filter(|_| spec.policy.has_siblings());
+        let sibling_bytes_max = record_bytes_max.map(|max| max / (self.copies(spec) + 1));
         above(lengths(values).max()?, "bytes", "value_bytes_max", self.value_bytes_max)
             .or_else(|| above(lengths(values).sum(), "bytes", "sibling_bytes_max", sibling_bytes_max))
             .or_else(|| above(values.len() as u64, "values", "siblings_max", Some(SIBLINGS_MAX as u64)))
@@ -166,12 +159,8 @@ impl Capacity {
     /// The room in the keyspace `id`, if the cluster has it and it evicts.
     pub fn room(&self, id: KeyspaceId) -> Option<Room> {
         let spec = self.cluster.topology.as_ref()?.keyspace(id)?.spec().clone();
-        let keyspace = self
-            .cluster
-            .view
-            .keyspaces
-            .iter()
-            .find(|it| it.id == id && (spec.is_cache() || spec.evicts_at_quota()))?;
+        let evicts = spec.is_cache() || spec.evicts_at_quota();
+        let keyspace = self.cluster.view.keyspaces.iter().find(|it| it.id == id && evicts)?;
         let mut reported = [self.cluster.cache(keyspace).map_or(0, |cache| cache.bytes), 0];
         self.quotas(keyspace).for_each(|(at, quota)| reported[at] = quota.used);
         let has_expiries = self.cluster.reports_of(id).any(|it| it.expiring > 0);
@@ -187,6 +176,11 @@ impl Capacity {
             quota.used = quota.used.min(self.stored_sum(keyspace.id, at));
             (at, quota)
         })
+    }
+
+    /// How many members are down, not counting those that were declared lost.
+    fn members_down(&self) -> usize {
+        self.cluster.lines().iter().filter(|line| line.down.is_some() && !line.membership.is_lost()).count()
     }
 
     fn stored_sum(&self, id: KeyspaceId, at: usize) -> u64 {

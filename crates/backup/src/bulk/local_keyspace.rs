@@ -57,12 +57,8 @@ impl LocalKeyspace {
             flushed: Timestamp(0),
             allowance: None,
         };
-        LocalKeyspace {
-            file: SpooledTempFile::new(MEMORY_BYTES_MAX),
-            slots: HashMap::new(),
-            end: 0,
-            conditions,
-        }
+        let file = SpooledTempFile::new(MEMORY_BYTES_MAX);
+        LocalKeyspace { file, slots: HashMap::new(), end: 0, conditions }
     }
 
     /// The time at which all its commands run.

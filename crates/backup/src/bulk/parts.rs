@@ -119,15 +119,9 @@ impl<'a, E, W: AsyncFnMut(Value) -> Result<(), E>> Parts<'a, W> {
             for entry in elements(&reply) {
                 let [id, consumer, Reply::Integer(idle_ms), deliveries] = elements(entry) else { continue };
                 let at_ms = self.transactions.wall_ms().saturating_sub(idle_ms.cast_unsigned()).to_string();
-                rows.push(stream::encode([
-                    b"pending",
-                    group,
-                    &text(consumer),
-                    &text(id),
-                    at_ms.as_bytes(),
-                    &text(deliveries),
-                ]));
-                from = after(&text(id));
+                let [id, consumer, deliveries] = [id, consumer, deliveries].map(text);
+                rows.push(stream::encode([b"pending", group, &consumer, &id, at_ms.as_bytes(), &deliveries]));
+                from = after(&id);
             }
             let is_last = rows.len() < self.limit as usize;
             self.add(stream::encode(rows)).await?;
@@ -153,12 +147,8 @@ impl<'a, E, W: AsyncFnMut(Value) -> Result<(), E>> Parts<'a, W> {
         let [watch, expiry] = ["WATCH", "PEXPIRETIME"].map(|name| instruction([name.as_bytes(), self.key]));
         let output = loop {
             let commands = [watch.clone(), expiry.clone(), command(self.limit)];
-            match self
-                .transactions
-                .run(&commands)
-                .await
-                .map_err(|error| Stopped::Read(of_read(error).into()))?
-            {
+            let ran = self.transactions.run(&commands).await;
+            match ran.map_err(|error| Stopped::Read(of_read(error).into()))? {
                 Output::Aborted { .. } if self.limit > 1 => self.limit /= 2,
                 output => break output,
             }

@@ -50,11 +50,8 @@ pub enum Transactions {
 impl Transactions {
     /// `keyspace` is `default` if it is not named.
     pub fn new(client: &Client, keyspace: Option<&str>, options: Options) -> Transactions {
-        Transactions::Cluster {
-            client: client.clone(),
-            keyspace: KeyspaceId::of_name(keyspace.unwrap_or("default")),
-            options,
-        }
+        let keyspace = KeyspaceId::of_name(keyspace.unwrap_or("default"));
+        Transactions::Cluster { client: client.clone(), keyspace, options }
     }
 
     /// An empty local keyspace that refuses what a cluster with this limit would.
@@ -103,11 +100,8 @@ impl Transactions {
                 let failed = |error| {
                     Output::aborted(format!("a temporary file of kvctl has failed, so check TMPDIR: {error}"))
                 };
-                return Ok(local
-                    .lock()
-                    .expect("a panic ends the process")
-                    .run(commands)
-                    .unwrap_or_else(failed));
+                let mut local = local.lock().expect("a panic ends the process");
+                return Ok(local.run(commands).unwrap_or_else(failed));
             }
         };
         let program = Box::new(Program { instructions: commands.to_vec(), ..Program::default() });

@@ -99,11 +99,8 @@ impl Upload {
             });
             let mut commands = commands(kind, &self.temporary, step).map_err(Failure::Rejected)?;
             self.sent_ms = (self.sent_ms + 1).max((wall_ms() + self.lifetime_ms).cast_signed());
-            commands.push(instruction([
-                b"PEXPIREAT",
-                &self.temporary[..],
-                self.sent_ms.to_string().as_bytes(),
-            ]));
+            let at_ms = self.sent_ms.to_string();
+            commands.push(instruction([b"PEXPIREAT", &self.temporary[..], at_ms.as_bytes()]));
             match self.apply(&commands, self.sent_ms).await? {
                 Some(Output::Aborted { .. }) if step.len() > 1 => self.step_elements = step.len() / 2,
                 output => {

@@ -101,22 +101,15 @@ impl Destination {
     pub async fn probe(&self, keyspace: KeyspaceId, timeout: Duration) -> Result<(), ClientError> {
         let key = Bytes::from(format!("kvctl-probe-{}", wall_ms()));
         let options = self.options.clone().deadline(timeout).without_retries();
-        let denial = |error: Option<ClientError>| {
-            error
-                .filter(|error| matches!(error, ClientError::Rejected { reason: Refusal::Denied { .. }, .. }))
-                .map_or(Ok(()), Err)
+        let is_denial = |error: &ClientError| {
+            matches!(error, ClientError::Rejected { reason: Refusal::Denied { .. }, .. })
         };
+        let denial = |error: Option<ClientError>| error.filter(is_denial).map_or(Ok(()), Err);
         if self.has_siblings || self.keeps_existing {
             denial(self.client.get(key.clone(), &options).await.err())?;
         }
-        let probe = RequestBody::Expire {
-            keyspace,
-            key,
-            expiry: ExpiryRequest::Never,
-            read: None,
-            write: None,
-            version: None,
-        };
+        let expiry = ExpiryRequest::Never;
+        let probe = RequestBody::Expire { keyspace, key, expiry, read: None, write: None, version: None };
         denial(self.client.forward(probe, &options).await.err())
     }
 
@@ -130,8 +123,9 @@ impl Destination {
             } else if keeps_existing {
                 self.create(entry, may_be_applied.then_some(&value.bytes)).await
             } else {
+                let options = self.options_of(entry, value);
                 self.client
-                    .put(entry.key.clone(), value.bytes.clone(), &self.options_of(entry, value))
+                    .put(entry.key.clone(), value.bytes.clone(), &options)
                     .await
                     .map(|_| Stored::Written)
             };
@@ -163,13 +157,9 @@ impl Destination {
             return Ok(Stored::ExistingKept);
         }
         for value in entry.values.iter().rev() {
+            let options = self.options_of(entry, value);
             self.client
-                .replace(
-                    entry.key.clone(),
-                    Some(value.bytes.clone()),
-                    &seen.context,
-                    &self.options_of(entry, value),
-                )
+                .replace(entry.key.clone(), Some(value.bytes.clone()), &seen.context, &options)
                 .await?;
         }
         Ok(Stored::Written)
