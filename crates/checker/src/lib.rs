@@ -94,57 +94,43 @@ pub fn check_within(history: &History, mut budget: SearchBudget) -> Report {
     let losses = DiskLosses::of(history);
     let mut statistics = Statistics::of(history);
     let mut all_stamps = Stamps::default();
-    let mut by_key = [
-        Invariant::Phantoms,
-        Invariant::Stamps,
-        Invariant::ReplicaVersions,
-        Invariant::Durability,
-        Invariant::Freshness,
-        Invariant::MonotonicReads,
-        Invariant::Order,
-        Invariant::Linearizability,
-        Invariant::Sessions,
-        Invariant::Resurrection,
-        Invariant::Convergence,
-    ]
-    .map(Findings::new);
-    let [
-        phantoms,
-        stamps,
-        replicas,
-        durability,
-        freshness,
-        monotonic,
-        order,
-        linear,
-        sessions,
-        resurrection,
-        equal,
-    ] = &mut by_key;
-    convergence::check_buckets(equal, history);
+    let mut phantoms = Findings::new(Invariant::Phantoms);
+    let mut stamps = Findings::new(Invariant::Stamps);
+    let mut replicas = Findings::new(Invariant::ReplicaVersions);
+    let mut durability = Findings::new(Invariant::Durability);
+    let mut freshness = Findings::new(Invariant::Freshness);
+    let mut monotonic = Findings::new(Invariant::MonotonicReads);
+    let mut order = Findings::new(Invariant::Order);
+    let mut linear = Findings::new(Invariant::Linearizability);
+    let mut sessions = Findings::new(Invariant::Sessions);
+    let mut resurrection = Findings::new(Invariant::Resurrection);
+    let mut equal = Findings::new(Invariant::Convergence);
+    convergence::check_buckets(&mut equal, history);
     for scopes in registers(history, &losses, &Quorums::of(history)) {
         let register = &scopes[0];
         statistics.add(register);
-        phantoms::check(phantoms, register);
-        all_stamps.check(stamps, register);
-        replicas::check(replicas, register);
-        linearizability::check(linear, register, &mut budget);
-        sessions::check(sessions, register);
-        resurrection::check(resurrection, register);
-        convergence::check(equal, register);
+        phantoms::check(&mut phantoms, register);
+        all_stamps.check(&mut stamps, register);
+        replicas::check(&mut replicas, register);
+        linearizability::check(&mut linear, register, &mut budget);
+        sessions::check(&mut sessions, register);
+        resurrection::check(&mut resurrection, register);
+        convergence::check(&mut equal, register);
         for register in &scopes {
-            durability::check(durability, register);
-            freshness::check(freshness, register);
-            freshness::check_monotonic_reads(monotonic, register);
-            order::check(order, register);
+            durability::check(&mut durability, register);
+            freshness::check(&mut freshness, register);
+            freshness::check_monotonic_reads(&mut monotonic, register);
+            order::check(&mut order, register);
         }
     }
-    all_stamps.check_restarts(stamps, history);
+    all_stamps.check_restarts(&mut stamps, history);
     let mut sometimes = Findings::new(Invariant::Sometimes);
     if !history.observed().sometimes.is_empty() {
         sometimes.note("checked over a sweep of runs, not over one");
     }
-    let mut verdicts: Vec<Verdict> = by_key.into_iter().map(Findings::verdict).collect();
+    let of_requests = [phantoms, stamps, replicas, durability, freshness, monotonic, order, linear, sessions];
+    let by_key = of_requests.into_iter().chain([resurrection, equal]);
+    let mut verdicts: Vec<Verdict> = by_key.map(Findings::verdict).collect();
     verdicts.extend([
         hints::check(history, &losses),
         replies::check(history),

@@ -107,6 +107,7 @@ fn search_values(findings: &mut Findings, register: &Register<'_>, budget: &mut 
 }
 
 /// The operations on a key, with a number for each version, and their indexes in the history.
+#[derive(Default)]
 struct Ops {
     all: Vec<RegisterOp>,
     indexes: Vec<usize>,
@@ -118,12 +119,11 @@ struct Ops {
 
 impl Ops {
     fn new(register: &Register<'_>, until: Mono) -> Ops {
-        let mut versions = Numbers::default();
+        let mut versions = Numbers(BTreeMap::new());
         let writes = || register.writes.iter().filter(|write| write.begun < until);
         let unversioned: Vec<&Write<'_>> =
             writes().filter(|write| write.version.is_none() && write.may_exist).collect();
-        let mut ops =
-            Ops { all: Vec::new(), indexes: Vec::new(), is_ambiguous: false, has_unknown_reads: false };
+        let mut ops = Ops::default();
         for write in writes() {
             let Some(version) = write.version() else { continue };
             let (begun, ended) = (write.begun.0, ended(write, until));
@@ -188,12 +188,6 @@ impl Ops {
 /// Numbers for what a register holds, from 1; 0 is nothing.
 struct Numbers<T>(BTreeMap<T, u32>);
 
-impl<T> Default for Numbers<T> {
-    fn default() -> Numbers<T> {
-        Numbers(BTreeMap::new())
-    }
-}
-
 impl<T: Ord> Numbers<T> {
     fn number(&mut self, content: Option<T>) -> u32 {
         let next = self.0.len() as u32 + 1;
@@ -220,7 +214,7 @@ fn ended(write: &Write<'_>, until: Mono) -> Option<u64> {
 /// The operations on a key, with a number for each value. Deleted and missing values are 0. Reads that may have found an
 /// expired or evicted value are left out.
 fn ops_by_value(register: &Register<'_>, until: Mono) -> Vec<RegisterOp> {
-    let mut values = Numbers::default();
+    let mut values = Numbers(BTreeMap::new());
     let mut number = |value: Option<&Value>| values.number(value.map(Value::hash));
     let mut ops = Vec::new();
     for write in register.writes.iter().filter(|write| write.may_exist && write.begun < until) {

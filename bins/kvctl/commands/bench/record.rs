@@ -14,8 +14,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use quorate_checker::history::{
-    Complete, DatacentersEvent, Event, FORMAT_VERSION, Header, Initial, Invoke, NodeEvent, NodeEventKind,
-    NodeName, Outcome, PlacementEvent, Promise, Request, Sync, Writer,
+    Complete, DatacentersEvent, Event, FORMAT_VERSION, Header, Invoke, NodeEvent, NodeEventKind, NodeName,
+    Outcome, PlacementEvent, Promise, Request, Sync, Writer,
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_config::{self as config, Config};
@@ -238,11 +238,9 @@ pub fn header(
         version: FORMAT_VERSION,
         made_by: format!("kvctl bench {}", env!("CARGO_PKG_VERSION")),
         seed: Some(args.seed),
-        plan: None,
-        replay: None,
-        initial: Initial::Empty,
         keyspaces: vec![promise],
         nodes: names.collect(),
+        ..Header::default()
     };
     Some((header, levels))
 }

@@ -120,7 +120,7 @@ pub struct ReplicaCopy {
 }
 
 /// A recorded history, with each answer attached to its operation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct History {
     header: Header,
     limits: Limits,
@@ -178,24 +178,7 @@ pub struct Observed {
 impl History {
     /// A history without events.
     pub fn new(header: Header, limits: Limits) -> History {
-        History {
-            header,
-            limits,
-            keys: Vec::new(),
-            numbers: BTreeMap::new(),
-            ops: Vec::new(),
-            copies: Vec::new(),
-            unmatched_answers: Vec::new(),
-            observed: Observed::default(),
-            events: 0,
-            unanswered: 0,
-            last_ns: 0,
-            torn_line: None,
-            ballots: None,
-            insight: Insight::default(),
-            caches: None,
-            evicting: BTreeSet::new(),
-        }
+        History { header, limits, ..History::default() }
     }
 
     /// Adds the next event. On an error the history is unchanged. O(log n).

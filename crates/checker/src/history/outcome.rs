@@ -206,15 +206,14 @@ impl From<&PageOutcome> for Outcome {
             });
             entries.collect()
         };
-        match *outcome {
-            PageOutcome::Page { ref entries, .. } => {
-                Outcome::Scanned { entries: listed(entries), absent: Vec::new() }
-            }
-            PageOutcome::WithFurther { ref entries, ref further, .. } => {
+        let entries = match outcome {
+            PageOutcome::Page { entries, .. } => listed(entries),
+            PageOutcome::WithFurther { entries, further, .. } => {
                 let pages = std::iter::once(entries).chain(further.iter().map(|(_, entries)| entries));
-                Outcome::Scanned { entries: pages.flat_map(listed).collect(), absent: Vec::new() }
+                pages.flat_map(listed).collect()
             }
-        }
+        };
+        Outcome::Scanned { entries, absent: Vec::new() }
     }
 }
 

@@ -72,11 +72,6 @@ impl<R: BufRead> Reader<R> {
         self.lines.line
     }
 
-    /// Whether the last line is incomplete and was ignored: its recorder was stopped.
-    pub fn is_torn(&self) -> bool {
-        self.torn
-    }
-
     /// The next event; `None` at the end. Empty lines are skipped.
     pub fn next_event(&mut self) -> Result<Option<Event>, HistoryError> {
         loop {
@@ -108,7 +103,7 @@ pub fn read(from: impl BufRead, limits: Limits) -> Result<History, HistoryError>
     while let Some(event) = reader.next_event()? {
         history.push(event).map_err(|source| HistoryError::Refused { line: reader.line(), source })?;
     }
-    if reader.is_torn() {
+    if reader.torn {
         history.set_torn_line(reader.line());
     }
     Ok(history)
