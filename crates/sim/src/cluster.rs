@@ -478,7 +478,7 @@ impl Cluster {
         self.replicas[k].start(&start)?;
         self.in_process(k, |process, host| {
             let durable = process.log.wal().durable_lsn().get();
-            host.kernel.record(k, 0, "started", [process.generation().0, durable]);
+            host.kernel.record(k, 0, "started", [process.generation.0, durable]);
             process.files.wake(host);
             process.hints.start(host);
         });

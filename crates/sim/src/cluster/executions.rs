@@ -22,14 +22,10 @@ pub(super) struct Executions {
     results: BTreeMap<u64, Event>,
     begun: u64,
     /// When the latest execution ends that takes more than a millisecond.
-    slow_until: Mono,
+    pub slow_until: Mono,
 }
 
 impl Executions {
-    pub fn slow_until(&self) -> Mono {
-        self.slow_until
-    }
-
     pub fn begin(&mut self, host: &mut Host<'_>, shard: usize, run: LargeRun) {
         let mut environment = Environment::default();
         environment.interpreter = Some(Box::new(ListScripts));

@@ -24,7 +24,7 @@ pub(crate) struct HintWriter {
     taken: u64,
     /// Whether a hint log has failed or was deleted. Then it is unknown which hints are stored.
     has_lost_count: bool,
-    syncs_failed: u64,
+    pub syncs_failed: u64,
 }
 
 impl HintWriter {
@@ -36,10 +36,6 @@ impl HintWriter {
 
     pub fn logs(&self) -> &HintLogs {
         self.keeper.logs()
-    }
-
-    pub fn syncs_failed(&self) -> u64 {
-        self.syncs_failed
     }
 
     pub fn is_syncing(&self) -> bool {

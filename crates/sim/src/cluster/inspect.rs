@@ -208,12 +208,12 @@ impl Cluster {
 
     /// The recovery report of the last start of replica `k`.
     pub fn report(&self, k: usize) -> Option<RecoveryReport> {
-        self.replicas[k].report()
+        self.replicas[k].report
     }
 
     /// The number of hint logs that had a torn tail at the last start of replica `k`.
     pub fn torn_hint_logs(&self, k: usize) -> u64 {
-        self.replicas[k].torn_hint_logs()
+        self.replicas[k].torn_hint_logs
     }
 
     /// Whether the log of replica `k` has failed.
@@ -398,7 +398,7 @@ impl Cluster {
         for (name, count) in shards.map(|shard| shard.status(self.now())).flat_map(|status| status.counters) {
             *sum.entry(name).or_default() += count;
         }
-        let failed = self.replicas[k].process().map_or(0, |running| running.hints.syncs_failed());
+        let failed = self.replicas[k].process().map_or(0, |running| running.hints.syncs_failed);
         sum.insert(HINT_SYNCS_FAILED, failed);
         sum.insert(LATE_MESSAGES, self.links.late_messages(k));
         sum

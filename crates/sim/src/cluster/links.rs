@@ -378,7 +378,7 @@ fn redial(kernel: &mut Kernel<Task>, from: ShardId, to: ShardId) {
 }
 
 fn link_peer(replicas: &Replicas, (k, shard): ShardId) -> LinkPeer {
-    let (machine, generation) = (&replicas[k].machine, replicas[k].running().generation());
+    let (machine, generation) = (&replicas[k].machine, replicas[k].running().generation);
     LinkPeer { node: machine.id(), generation, shard: shard as u16, shards: machine.shards() as u16 }
 }
 

@@ -58,7 +58,7 @@ pub(crate) struct Process {
     executions: Executions,
     /// The state of the agreement on the topology that is being saved.
     topology: Option<TopologyState>,
-    generation: Generation,
+    pub generation: Generation,
     pub counts: Counts,
 }
 
@@ -194,10 +194,6 @@ impl Process {
 
     pub fn shards_mut(&mut self) -> &mut [Shard] {
         &mut self.shards
-    }
-
-    pub fn generation(&self) -> Generation {
-        self.generation
     }
 
     /// Lets a shard handle its events, its timer if that is due, and the end of the tick. Returns the effects, unless the
@@ -396,7 +392,7 @@ impl Process {
     }
 
     pub fn executes_slowly_after(&self, time: Mono) -> bool {
-        self.executions.slow_until() > time
+        self.executions.slow_until > time
     }
 
     pub fn is_loading(&self) -> bool {

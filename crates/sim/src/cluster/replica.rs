@@ -25,21 +25,13 @@ pub(crate) struct Replica {
     /// The last durable LSN when it last stopped.
     durable_at_stop: Lsn,
     /// The recovery report of its last start.
-    report: Option<RecoveryReport>,
+    pub report: Option<RecoveryReport>,
     /// Hint logs that had a torn tail at its last start.
-    torn_hint_logs: u64,
+    pub torn_hint_logs: u64,
     index_bytes_max: Option<usize>,
 }
 
 impl Replica {
-    pub fn report(&self) -> Option<RecoveryReport> {
-        self.report
-    }
-
-    pub fn torn_hint_logs(&self) -> u64 {
-        self.torn_hint_logs
-    }
-
     pub fn is_up(&self) -> bool {
         self.process.is_some()
     }

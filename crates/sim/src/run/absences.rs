@@ -40,7 +40,7 @@ pub(super) fn unpurged(cx: &Context<'_>, dead_for_ms: u64) -> Option<String> {
 /// Counts what the majorities of a run have purged.
 pub(super) fn count(cx: &mut Context<'_>) {
     let purged = &cx.cluster.invariants().purged;
-    let (keys, reads) = (purged.keys(), purged.reads_checked());
+    let (keys, reads) = (purged.keys(), purged.reads_checked);
     cx.add("run with a purge by a majority", (keys > 0).into());
     cx.add("key purged by a majority", keys);
     cx.add("read of such a key checked", reads);

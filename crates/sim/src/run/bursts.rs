@@ -278,7 +278,7 @@ impl Running {
         if cx.must_judge(Rule::B3, [faults]) && peers_down(cx) > self.peers_down {
             cx.fail("a live peer is declared down in a burst (B3)".to_owned());
         }
-        let silence = self.clients.longest_passed_over();
+        let silence = self.clients.longest_passed_over;
         if self.burst.started_max.is_none() && cx.must_judge(Rule::B5, [faults]) && silence > WINDOW {
             cx.fail(format!(
                 "in a burst, a connection gets no answer for {silence:?}, while others are served (B5)"

@@ -66,7 +66,7 @@ pub(super) struct Disks {
     /// Disks that returned old data to a start which then failed. That start may have cut the log.
     stale_in_failed_start: BTreeSet<usize>,
     /// The lost values that the operator has given up.
-    given_up: Vec<LostValue>,
+    pub given_up: Vec<LostValue>,
 }
 
 impl Disks {
@@ -76,10 +76,6 @@ impl Disks {
 
     pub fn is_saved(&self, k: usize) -> bool {
         self.saved.contains_key(&k)
-    }
-
-    pub fn given_up(&self) -> &[LostValue] {
-        &self.given_up
     }
 
     /// Whether `fault` may destroy the only intact disk of a voter that remembers a decided topology.

@@ -84,7 +84,7 @@ fn overwrite(run: &mut Run<'_>, name: &Key) {
 
 /// Checks that the keys whose values were given up work again.
 fn check_keys_given_up(run: &mut Run<'_>) {
-    for lost in run.processes.disks.given_up().to_vec() {
+    for lost in run.processes.disks.given_up.clone() {
         let (keyspaces, keyspace, level) = (&run.cx.plan.cluster.keyspaces, lost.keyspace, Some(Level::All));
         let Some(space) = keyspaces.iter().position(|it| it.id() == keyspace) else { continue };
         let key = Key { space, name: String::from_utf8_lossy(&lost.key).into_owned() };

@@ -34,7 +34,7 @@ pub(super) struct Operator {
     /// The last topology that is recorded.
     topology: Arc<Topology>,
     /// The copies that all changes so far would move if each waited for the one before.
-    copies_to_move: u64,
+    pub copies_to_move: u64,
     has_asked_to_finish: bool,
 }
 
@@ -46,10 +46,6 @@ impl Operator {
 
     pub fn next_timer(&self) -> Option<Mono> {
         self.open.values().map(|(.., at)| *at).min()
-    }
-
-    pub fn copies_to_move(&self) -> u64 {
-        self.copies_to_move
     }
 
     pub fn change(&mut self, cx: &mut Context<'_>, by: usize, change: &Change) {

@@ -128,7 +128,7 @@ impl Run<'_> {
         if !self.wait_for(BALANCED_WITHIN, 500, |cx| cx.cluster.unbalanced().map(late)) {
             return;
         }
-        let (moved, least) = (self.cx.cluster.topology().view().copies_moved, self.operator.copies_to_move());
+        let (moved, least) = (self.cx.cluster.topology().view().copies_moved, self.operator.copies_to_move);
         if moved > least + least / 10 {
             self.cx.fail(format!("{moved} copies have moved where {least} had to"));
         }

@@ -167,7 +167,7 @@ pub(super) fn is_answer(body: &ResponseBody) -> bool {
 /// Whether a fault may last that has no planned end, and that coverage does not consider.
 pub(super) fn has_hidden_fault(cx: &Context<'_>) -> bool {
     let cluster = &cx.cluster;
-    cx.timeline.disturbances.has_faulty_links()
+    cx.timeline.disturbances.has_faulty_links
         || cx.timeline.clocks.is_any_wrong()
         || cluster.stalled_until() > cx.now()
         || cx.running().any(|k| cluster.refuses_writes(k) || cluster.has_damage(k))

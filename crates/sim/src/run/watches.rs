@@ -80,7 +80,7 @@ impl Watchers {
     /// The state of a watcher as text, unless it has caught up with so many keys and after so many resets.
     pub fn unmet(&self, number: u64, keys: usize, resets: u64) -> Option<String> {
         let Some(client) = self.0.get(&number) else { return Some("it has not started".to_owned()) };
-        (!client.view().is_synced_with(keys, resets)).then(|| client.view().to_string())
+        (!client.view.is_synced_with(keys, resets)).then(|| client.view.to_string())
     }
 
     pub fn resume_all(&mut self, cx: &mut Context<'_>) {
@@ -90,7 +90,7 @@ impl Watchers {
     /// The state of a watcher that has not caught up, as text.
     pub fn behind(&self, now: Mono) -> Option<String> {
         let is_behind = |client: &&Client| client.quiet_since().is_none_or(|since| now < since + QUIET_TIME);
-        self.0.values().find(is_behind).map(|client| client.view().to_string())
+        self.0.values().find(is_behind).map(|client| client.view.to_string())
     }
 
     /// Ends all watches. The watchers keep their keys and cursors.
@@ -106,7 +106,7 @@ impl Watchers {
         keys.extend(super::transactions::written_keys(cx));
         for key in keys {
             let views: Vec<_> =
-                self.0.values().map(Client::view).filter(|it| it.must_know(cx, &key)).collect();
+                self.0.values().map(|it| &it.view).filter(|it| it.must_know(cx, &key)).collect();
             if views.is_empty() {
                 continue;
             }

@@ -33,7 +33,7 @@ pub(crate) struct Journals {
     /// The version and the hash of each value of a key that may be committed.
     committed: BTreeMap<Bytes, BTreeSet<(Version, Option<u64>)>>,
     /// What each commit that may have succeeded has done to the keys of clients, by its timestamp.
-    commits: BTreeMap<Timestamp, BTreeMap<Bytes, Written>>,
+    pub commits: BTreeMap<Timestamp, BTreeMap<Bytes, Written>>,
     /// The timestamps of all committed flushes.
     flushes: BTreeSet<Timestamp>,
     /// The nodes whose disks have gone back to an older state, or were lost.
@@ -41,14 +41,14 @@ pub(crate) struct Journals {
     /// When each journal was first logged, by the timestamp of its commit.
     logged_at: BTreeMap<Timestamp, Mono>,
     /// How many requests of each node may have written in each commit, and when that was first logged.
-    requests: BTreeMap<(Timestamp, usize), (usize, Mono)>,
+    pub requests: BTreeMap<(Timestamp, usize), (usize, Mono)>,
     /// When the first journal that stores a time was surely committed.
-    has_time_since: Option<Mono>,
+    pub has_time_since: Option<Mono>,
     prepared: PreparedBallots,
     /// What has happened to the parts of large runs and in prepared commits, by the names of [`crate::sometimes`].
-    events: BTreeMap<&'static str, u64>,
+    pub events: BTreeMap<&'static str, u64>,
     /// The keyspace notifications of all runners, in their order, each with its time.
-    notifications: Vec<(Mono, KeyEvent)>,
+    pub notifications: Vec<(Mono, KeyEvent)>,
 }
 
 /// The state that a commit gives to a record.
@@ -75,34 +75,14 @@ impl Journals {
         self.committed.keys()
     }
 
-    pub fn commits(&self) -> &BTreeMap<Timestamp, BTreeMap<Bytes, Written>> {
-        &self.commits
-    }
-
     /// Whether a flush has followed the commit `earlier`, and preceded the commit `later`.
     pub fn has_flushed_between(&self, earlier: Timestamp, later: Timestamp) -> bool {
         self.flushes.range(earlier..later).next().is_some()
     }
 
-    pub fn requests(&self) -> &BTreeMap<(Timestamp, usize), (usize, Mono)> {
-        &self.requests
-    }
-
-    pub fn has_time_since(&self) -> Option<Mono> {
-        self.has_time_since
-    }
-
     pub fn on_notifications(&mut self, now: Mono, commits: &[KeyEvents]) {
         self.notifications
             .extend(commits.iter().flat_map(|commit| &commit.events).map(|event| (now, event.clone())));
-    }
-
-    pub fn notifications(&self) -> &[(Mono, KeyEvent)] {
-        &self.notifications
-    }
-
-    pub fn events(&self) -> &BTreeMap<&'static str, u64> {
-        &self.events
     }
 
     /// A node has started, and may have lost what was not durable.

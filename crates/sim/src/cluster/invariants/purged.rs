@@ -21,17 +21,13 @@ pub(crate) struct Purged {
     gone: BTreeMap<(KeyspaceId, Bytes), (Version, u64)>,
     /// The version that a read must not fall below, by its session and number.
     reads: BTreeMap<(u64, u64), Version>,
-    reads_checked: u64,
+    pub reads_checked: u64,
 }
 
 impl Purged {
     /// The number of keys that were purged without a member.
     pub fn keys(&self) -> u64 {
         self.gone.len() as u64
-    }
-
-    pub fn reads_checked(&self) -> u64 {
-        self.reads_checked
     }
 
     pub fn note_record(&mut self, k: usize, bucket: BucketId, key: &[u8], record: RecordRef<'_>) {

@@ -48,7 +48,8 @@ pub(super) struct Clients {
     started: VecDeque<(Mono, usize, u64)>,
     /// The last key.
     key: u64,
-    longest_passed_over: Duration,
+    /// The longest time for which a connection was passed over.
+    pub longest_passed_over: Duration,
 }
 
 #[derive(Default)]
@@ -109,11 +110,6 @@ impl Clients {
     /// Whether requests wait for each shard.
     pub fn have_backlogs(&self, cx: &Context<'_>) -> bool {
         self.connections.iter().all(|it| it.unsent > 0 || it.queue(cx).is_some_and(|queue| !queue.is_empty()))
-    }
-
-    /// The longest time for which a connection was passed over.
-    pub fn longest_passed_over(&self) -> Duration {
-        self.longest_passed_over
     }
 
     /// Keeps a few requests at each shard.

@@ -50,7 +50,7 @@ impl Run<'_> {
         }
         requests.end_abandoned(&mut self.cx);
         super::backups::read_before_flushes(&mut self.cx, &mut requests.operations);
-        let commits = self.cx.cluster.invariants().journals.requests();
+        let commits = &self.cx.cluster.invariants().journals.requests;
         // A large run holds up the clients that are woken meanwhile.
         // docs/queues.md: "runs alone while its keyspace waits"
         let gaps = self.cx.timeline.disturbances.gaps().filter(|_| !self.cx.plan.has_large_runs());
@@ -83,7 +83,7 @@ impl Run<'_> {
         let begun = self.cx.now();
         // After a node has given up a batch, its next one is committed even if it only reads.
         self.run_for(Duration::from_millis(500));
-        let batches = |cx: &Context<'_>| cx.cluster.invariants().journals.requests().len();
+        let batches = |cx: &Context<'_>| cx.cluster.invariants().journals.requests.len();
         let before = batches(&self.cx);
         self.serial.requests.send(&mut self.cx, by, Program::of([format!("BRPOP {LAST_LIST} 0.2")]), None);
         self.run_for(Duration::from_millis(1_500));
@@ -234,7 +234,7 @@ fn pause_after(operation: &Operation, at: Mono) -> Duration {
 
 /// Counts what the requests have exercised.
 fn count(cx: &mut Context<'_>, operations: &[Operation]) {
-    for (name, times) in cx.cluster.invariants().journals.events().clone() {
+    for (name, times) in cx.cluster.invariants().journals.events.clone() {
         cx.add(name, times);
     }
     let mut features = vec![Feature::Rounds, Feature::Programs];

@@ -77,7 +77,7 @@ fn check_sizes(cx: &mut Context<'_>) {
         .collect();
     let journals = &cx.cluster.invariants().journals;
     let (mut keys, mut counts) = (BTreeMap::<&Bytes, (Timestamp, Written)>::new(), [0; 2]);
-    for (stamp, writes) in journals.commits() {
+    for (stamp, writes) in &journals.commits {
         keys.retain(|_, (written, _)| !journals.has_flushed_between(*written, *stamp));
         let pages = writes.iter().filter(|(key, _)| key.starts_with(b"page-") && keys.contains_key(key));
         let evicted = pages.filter(|(_, it)| **it == Written::Deleted).count() as u64;

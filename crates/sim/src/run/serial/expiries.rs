@@ -14,7 +14,7 @@ use crate::run::context::Context;
 use crate::run::timeline::Span;
 
 pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
-    let Some(since) = cx.cluster.invariants().journals.has_time_since() else { return };
+    let Some(since) = cx.cluster.invariants().journals.has_time_since else { return };
     let error_ms_max = cx.plan.cluster.tuning.clock_skew_max_ms / 2;
     for operation in operations {
         check_pair(cx, operation, error_ms_max);

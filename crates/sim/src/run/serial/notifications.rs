@@ -30,7 +30,7 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
         [limits, faults, (Excuse::Truncations, flushes.iter().any(|flush| flush.overlaps(span)))]
     };
     for key in EXPIRING {
-        let all = cx.cluster.invariants().journals.notifications();
+        let all = &cx.cluster.invariants().journals.notifications;
         let events: Vec<_> =
             all.iter().filter(|(_, it)| it.key == key).map(|(at, it)| (*at, it.name)).collect();
         let count = |name| events.iter().filter(|(_, it)| *it == name).count();

@@ -53,7 +53,7 @@ pub(in crate::run) struct Disturbances {
     sound_since: Option<Mono>,
     next_look: Mono,
     limit_hits: u64,
-    has_faulty_links: bool,
+    pub has_faulty_links: bool,
 }
 
 impl Disturbances {
@@ -77,10 +77,6 @@ impl Disturbances {
 
     pub fn on_links_restored(&mut self) {
         self.has_faulty_links = false;
-    }
-
-    pub fn has_faulty_links(&self) -> bool {
-        self.has_faulty_links
     }
 
     /// Notes whether a limit was reached after the time `before`.

@@ -34,7 +34,7 @@ const EMPTY_ANSWERS_MAX: usize = 30;
 pub(super) struct Client {
     number: u64,
     watcher: Watcher,
-    view: View,
+    pub view: View,
     delay: Duration,
     by: usize,
     connection: Option<Connection>,
@@ -77,13 +77,9 @@ impl Client {
         }
     }
 
-    pub fn view(&self) -> &View {
-        &self.view
-    }
-
     /// Since when nothing has happened, if it has caught up and has a cursor.
     pub fn quiet_since(&self) -> Option<Mono> {
-        (self.view.is_synced() && self.watcher.cursor().is_some()).then_some(self.last_active)
+        (self.view.is_synced && self.watcher.cursor().is_some()).then_some(self.last_active)
     }
 
     pub fn next_timer(&self) -> Option<Mono> {

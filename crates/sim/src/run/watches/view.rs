@@ -34,7 +34,7 @@ pub(super) struct View {
     /// The highest version of each key since the watcher came to its data centre.
     highest: BTreeMap<Key, Version>,
     beginning: Beginning,
-    is_synced: bool,
+    pub is_synced: bool,
     /// Whether it has always asked at once, and in one data centre.
     keeps_up: bool,
     /// The node at which it was first synced while no copies were moving.
@@ -72,10 +72,6 @@ impl View {
             since: now,
             listed_at: None,
         }
-    }
-
-    pub fn is_synced(&self) -> bool {
-        self.is_synced
     }
 
     pub fn is_synced_with(&self, keys: usize, resets: u64) -> bool {
