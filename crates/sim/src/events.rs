@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_types::PartitionId;
 use serde_json::{Value, json};
 
-use crate::cluster::node_id;
+use crate::cluster::{KeyspaceSpec, node_id};
 use crate::observe::{MessageEvent, Observer, RunEvent};
 use crate::plan::Plan;
 use crate::run::Report;
@@ -27,12 +27,9 @@ impl<W: Write> EventWriter<W> {
         let nodes: Vec<Value> = (1..=plan.cluster.nodes)
             .map(|k| json!({ "number": k, "name": format!("n{k}"), "id": node_id(k).to_string() }))
             .collect();
-        let spaces: Vec<Value> = plan
-            .cluster
-            .keyspaces
-            .iter()
-            .map(|space| json!({ "name": space.name, "n": plan.datacenters.total_copies(space.n) }))
-            .collect();
+        let describe =
+            |space: &KeyspaceSpec| json!({ "name": space.name, "n": plan.datacenters.total_copies(space.n) });
+        let spaces: Vec<Value> = plan.cluster.keyspaces.iter().map(describe).collect();
         writer.line(&json!({ "sim": {
             "version": FORMAT_VERSION, "seed": plan.seed, "about": plan.about, "run_ms": plan.run_ms,
             "nodes": nodes, "keyspaces": spaces, "replicas": replica_table(plan),

@@ -64,10 +64,12 @@ pub(crate) fn route_of(element: &[u8]) -> &'static str {
     LISTS[element.iter().copied().map(usize::from).sum::<usize>() % LISTS.len()]
 }
 
+fn call_words(host: &mut Host<'_>, words: &[&[u8]]) -> Result<Reply, Error> {
+    host.call(&words.iter().copied().collect::<OwnedArgs>().args())
+}
+
 fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
-    let mut call = |words: &[&[u8]]| {
-        host.call(&words.iter().copied().collect::<OwnedArgs>().args()).or_else(Error::catch)
-    };
+    let mut call = |words: &[&[u8]]| call_words(host, words).or_else(Error::catch);
     let popped = call(&[b"LPOP", from])?;
     if let Reply::Bulk(element) = &popped {
         call(&[b"RPUSH", route_of(element).as_bytes(), element])?;
@@ -76,12 +78,11 @@ fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
 }
 
 fn swap(a: &[u8], b: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
-    let mut call = |words: &[&[u8]]| host.call(&words.iter().copied().collect::<OwnedArgs>().args());
-    let values = vec![call(&[b"GET", a])?, call(&[b"GET", b])?];
+    let values = vec![call_words(host, &[b"GET", a])?, call_words(host, &[b"GET", b])?];
     for (key, value) in [b, a].into_iter().zip(&values) {
         match value {
-            Reply::Bulk(value) => call(&[b"SET", key, value])?,
-            _ => call(&[b"DEL", key])?,
+            Reply::Bulk(value) => call_words(host, &[b"SET", key, value])?,
+            _ => call_words(host, &[b"DEL", key])?,
         };
     }
     Ok(Reply::Array(values))
@@ -123,7 +124,7 @@ fn time_max(host: &Host<'_>) -> Duration {
 /// Like `redis.call`, an error of the command ends the script. It aborts it too, so that it leaves no job half moved.
 fn timed_call(host: &mut Host<'_>, words: &[&[u8]]) -> Result<Reply, Error> {
     spend(host, COMMAND_TIME)?;
-    host.call(&words.iter().copied().collect::<OwnedArgs>().args()).map_err(Error::aborting)
+    call_words(host, words).map_err(Error::aborting)
 }
 
 fn move_all(host: &mut Host<'_>, from: &[u8], to: &[u8]) -> Result<Reply, Error> {
@@ -178,18 +179,14 @@ impl Interpreter for ListScripts {
         }
         if script.source.starts_with(ROUTE.as_bytes()) {
             let reply = route(&script.arguments[0], host)?;
-            return if script.source == ROUTE {
-                Ok(reply)
-            } else {
-                Err(Error::from("a limit was hit").aborting())
-            };
+            let aborted = || Error::from("a limit was hit").aborting();
+            return if script.source == ROUTE { Ok(reply) } else { Err(aborted()) };
         }
         if script.source == SWAP {
             return swap(&script.arguments[0], &script.arguments[1], host);
         }
         if script.source == SORTED_KEYS {
-            let words: OwnedArgs = [&b"KEYS"[..], &script.arguments[0]].into_iter().collect();
-            let mut reply = host.call(&words.args()).or_else(Error::catch)?;
+            let mut reply = call_words(host, &[b"KEYS", &script.arguments[0]]).or_else(Error::catch)?;
             if let Reply::Array(keys) = &mut reply {
                 keys.sort_by_key(|key| if let Reply::Bulk(name) = key { Some(name.clone()) } else { None });
             }

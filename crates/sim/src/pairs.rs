@@ -59,11 +59,8 @@ static JUDGED: LazyLock<Vec<([Feature; 2], String)>> = LazyLock::new(|| {
     let is_excepted = |a, b| EXCEPTIONS.iter().any(|(one, others, ..)| *one == a && others.contains(&b));
     let pairs = FEATURES.into_iter().flat_map(|a| FEATURES.map(|b| [a, b]));
     let judged = pairs.filter(|&[a, b]| a < b && !is_excepted(a, b) && !is_excepted(b, a));
-    judged
-        .map(|[a, b]| {
-            ([a, b], format!("{a:?} with {b:?} judged").replace("FullDisks", "full disks").to_lowercase())
-        })
-        .collect()
+    let name = |[a, b]: [Feature; 2]| format!("{a:?} with {b:?} judged").replace("FullDisks", "full disks");
+    judged.map(|pair| (pair, name(pair).to_lowercase())).collect()
 });
 
 /// The pairs that a sweep must judge, each with the name of its counter.

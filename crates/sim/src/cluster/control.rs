@@ -132,12 +132,8 @@ impl Cluster {
     #[doc(hidden)]
     pub fn send_traced(&mut self, session: u64, k: usize, request: Request, trace: Option<Trace>) {
         let shard = self.shard_of(k, &request.body);
-        let origin = Origin {
-            connection: session,
-            session: SessionId(session),
-            number: request.number,
-            tag: Tag::new(self.kernel.now(), 0),
-        };
+        let tag = Tag::new(self.kernel.now(), 0);
+        let origin = Origin { connection: session, session: SessionId(session), number: request.number, tag };
         let running = self.replicas[k].shards().get(shard);
         self.invariants.on_request(session, &request, k, running.map(|it| &*it.active_topology().topology));
         self.in_process(k, |process, _| process.counts.requests += 1);

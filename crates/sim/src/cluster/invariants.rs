@@ -69,6 +69,7 @@ const VIOLATIONS_MAX: usize = 16;
 const STEP_RECORDS_MAX: u64 = 32_768;
 
 /// Shows each message, log entry and answer to the checks that it concerns. It never changes a replica.
+#[derive(Default)]
 pub(crate) struct Invariants {
     observed: Observed,
     converted: Option<Converted>,
@@ -85,6 +86,7 @@ pub(crate) struct Invariants {
 }
 
 /// The state that the checks share.
+#[derive(Default)]
 struct Observed {
     topologies: Topologies,
     logged: Logged,
@@ -142,22 +144,8 @@ impl Context<'_> {
 
 impl Invariants {
     pub fn new(first: Topology, purge_delay: Duration, serial: Option<KeyspaceId>) -> Invariants {
-        let (logged, violations, copies, promises, requests, single_steps, votes) = Default::default();
-        let observed = Observed { topologies: Topologies::new(first), logged, purge_delay, violations };
-        let (journals, purged) = (Journals::new(serial), Purged::default());
-        Invariants {
-            observed,
-            converted: None,
-            copies,
-            intents: Intents::default(),
-            journals,
-            promises,
-            purged,
-            requests,
-            single_steps,
-            votes,
-            have_ended: false,
-        }
+        let observed = Observed { topologies: Topologies::new(first), purge_delay, ..Observed::default() };
+        Invariants { observed, journals: Journals::new(serial), ..Invariants::default() }
     }
 
     pub fn on_storage(&mut self, storage: &super::Storage) {

@@ -262,11 +262,8 @@ impl Links {
     }
 
     fn protocol_between(&self, from: usize, to: usize) -> u16 {
-        [from, to]
-            .iter()
-            .filter_map(|k| self.protocols.get(k))
-            .fold(self.protocol, |a, b| a.min(*b))
-            .max(quorate_wire::PROTOCOL_MIN)
+        let protocol_of = |k| self.protocols.get(&k).copied().unwrap_or(self.protocol);
+        self.protocol.min(protocol_of(from)).min(protocol_of(to)).max(quorate_wire::PROTOCOL_MIN)
     }
 
     pub fn send_frames(&mut self, kernel: &mut Kernel<Task>, (k, shard): ShardId, out: &mut Effects) {

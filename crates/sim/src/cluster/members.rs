@@ -78,6 +78,7 @@ pub(crate) fn absent_replica(topology: &Topology, bucket: BucketId) -> Option<No
 }
 
 /// All topologies that nodes have had.
+#[derive(Default)]
 pub(crate) struct Topologies {
     by_epoch: BTreeMap<u64, Arc<Topology>>,
     /// The last topology of each replica, with its incarnation.
@@ -90,8 +91,7 @@ pub(crate) struct Topologies {
 
 impl Topologies {
     pub fn new(first: Topology) -> Topologies {
-        let by_epoch = BTreeMap::from([(first.epoch(), Arc::new(first))]);
-        Topologies { by_epoch, active: BTreeMap::new(), erased: BTreeSet::new(), old_disks: BTreeSet::new() }
+        Topologies { by_epoch: BTreeMap::from([(first.epoch(), Arc::new(first))]), ..Topologies::default() }
     }
 
     pub fn by_epoch(&self) -> &BTreeMap<u64, Arc<Topology>> {

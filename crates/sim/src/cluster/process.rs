@@ -163,20 +163,15 @@ impl Process {
             shard
         };
         let erasures = Erasures::default();
-        let (merger, eraser) =
-            (Merger::eager().with_space(Arc::clone(&space)), Eraser::open(io, dir, node, now, &erasures));
+        let merger = Merger::eager().with_space(Arc::clone(&space));
+        let compactor = Compactor::new(merger, Eraser::open(io, dir, node, now, &erasures), now.mono);
         let process = Process {
             shards: opened.stores.into_iter().enumerate().map(shard).collect(),
             start_queues: StartQueues::new(node, shards),
             log: LogWriter::new(opened.wal.clone(), shards),
             lineage: agreement.lineage_guard(node, &node.to_string()),
             disk: SharedDisk { wal: opened.wal, space, erasures },
-            files: RunFiles::new(
-                opened.checkpoints,
-                Compactor::new(merger, eraser, now.mono),
-                shards,
-                now.mono,
-            ),
+            files: RunFiles::new(opened.checkpoints, compactor, shards, now.mono),
             blocked: Vec::new(),
             preview,
             hints: HintWriter::new(hints, shards),
@@ -436,10 +431,8 @@ impl Process {
             let record = machine.evicted.record(held);
             // A record on disk loses its truncated siblings only when it is fetched.
             let values = Siblings::of(record.view()).visible(0, store.truncation(keyspace)).values;
-            record_digest(
-                key,
-                Siblings { values, context: CausalContext::default() }.into_record(record.version).view(),
-            )
+            let visible = Siblings { values, context: CausalContext::default() };
+            record_digest(key, visible.into_record(record.version).view())
         });
         digests.fold(0, u128::wrapping_add)
     }

@@ -83,10 +83,8 @@ fn read(
     let read = for_each_selected(&disk, Path::new(DIR), is_selected, |_, stored| {
         if let Stored::Record(key, record) = stored {
             let record = record.to_record();
-            records
-                .entry(Bytes::copy_from_slice(key))
-                .and_modify(|known| _ = known.merge(&record))
-                .or_insert(record);
+            let entry = records.entry(Bytes::copy_from_slice(key));
+            entry.and_modify(|known| _ = known.merge(&record)).or_insert(record);
         } else {
             is_usable = false;
         }

@@ -215,14 +215,8 @@ impl KeyspaceSpec {
     /// Another keyspace with the same replicas, read repair and handoff.
     pub(crate) fn beside(&self, name: &str, kind: KeyspaceKind) -> KeyspaceSpec {
         let &KeyspaceSpec { n, read_repair, hinted_handoff, .. } = self;
-        KeyspaceSpec {
-            name: name.to_owned(),
-            kind,
-            n,
-            read_repair,
-            hinted_handoff,
-            ..KeyspaceSpec::default()
-        }
+        let name = name.to_owned();
+        KeyspaceSpec { name, kind, n, read_repair, hinted_handoff, ..KeyspaceSpec::default() }
     }
 
     pub(super) fn ttl(&self) -> DefaultTtl {

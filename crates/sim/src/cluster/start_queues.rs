@@ -42,13 +42,8 @@ impl StartQueues {
     pub fn new(node: NodeId, shards: usize) -> StartQueues {
         let CoordinatorConfig { requests_max, request_bytes_max, .. } = CoordinatorConfig::new(node);
         let room = ValueRoom { bytes: request_bytes_max, shards, value_bytes_least: 0 };
-        let queue = |_| {
-            StartQueue::new(
-                Budget::new(requests_max, DEADLINE, shards),
-                room,
-                request_bytes_max as usize / shards,
-            )
-        };
+        let bytes_max = request_bytes_max as usize / shards;
+        let queue = |_| StartQueue::new(Budget::new(requests_max, DEADLINE, shards), room, bytes_max);
         let (kinds, started, refused) = Default::default();
         StartQueues { by_shard: (0..shards).map(queue).collect(), kinds, started, refused }
     }

@@ -94,10 +94,8 @@ impl Storage {
     }
 
     pub(crate) fn without_delayed_writes(self) -> Storage {
-        Storage {
-            changes_bytes_max: self.changes_bytes_max.map(|bytes| bytes.max(CHANGES_BYTES_MIN)),
-            ..self
-        }
+        let changes_bytes_max = self.changes_bytes_max.map(|bytes| bytes.max(CHANGES_BYTES_MIN));
+        Storage { changes_bytes_max, ..self }
     }
 
     /// Without this, a log that finds its disk full counts as failed.

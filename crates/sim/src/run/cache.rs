@@ -63,10 +63,8 @@ impl Caches {
             Some(&Outcome::Found(StoredRecord { version, expires_at_ms: None, .. }))
                 if cache.expiring.contains(&(key.clone(), version)) =>
             {
-                cx.fail_key(
-                    &key,
-                    format!("#{op} finds {version} without the expiry that it was written with (E4)"),
-                );
+                let what = format!("#{op} finds {version} without the expiry that it was written with (E4)");
+                cx.fail_key(&key, what);
             }
             Some(&Outcome::NotFound { expired: Some(mark) }) if mark.is_of_mark() => {
                 cx.count("read of an evicted key checked");

@@ -88,6 +88,13 @@ pub(super) struct Sent {
     pub request: Request,
 }
 
+impl Sent {
+    /// Whether the process that took the request still runs.
+    pub fn is_connected(&self, cx: &Context<'_>) -> bool {
+        cx.cluster.is_up(self.by) && cx.cluster.incarnation(self.by) == self.incarnation
+    }
+}
+
 impl<'a> Context<'a> {
     pub fn new(plan: Plan, observer: Option<&'a mut dyn Observer>) -> Context<'a> {
         let mut cluster = Cluster::start_planned(&plan);

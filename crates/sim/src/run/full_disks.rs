@@ -67,11 +67,10 @@ impl Client<'_> {
             Remedy::Delete => keys.try_for_each(|key| {
                 self.write("a deletion", full, &RequestBody::Delete { keyspace, key, level, version: None })
             }),
-            Remedy::Truncate => self.write(
-                "the truncation",
-                full,
-                &RequestBody::Truncate { keyspace, level, version: None, force: false },
-            ),
+            Remedy::Truncate => {
+                let body = RequestBody::Truncate { keyspace, level, version: None, force: false };
+                self.write("the truncation", full, &body)
+            }
             Remedy::Drop => {
                 self.change(full, Change::DropKeyspace { name: FILLER.to_owned(), is_forced: false })
             }

@@ -54,13 +54,10 @@ fn may_ask_only_absent(cx: &Context<'_>, op: &Op, known: &Topology) -> bool {
     let own = cx.bucket_of(&op.key);
     let around = if matches!(op.intent, Intent::Page { .. }) { FURTHER_PARTITIONS_MAX } else { 0 };
     let around = if op.client == super::ranges::CLIENT { usize::MAX } else { around };
-    let read =
+    let mut read =
         PartitionId::all().filter(|partition| usize::from(partition.0.abs_diff(own.partition.0)) <= around);
-    read.map(|partition| BucketId { partition, ..own }).any(|bucket| {
-        counted_groups(known, bucket, op.level, known.datacenter_of(node_id(op.by)))
-            .iter()
-            .all(is_absent_group)
-    })
+    let groups = |bucket| counted_groups(known, bucket, op.level, known.datacenter_of(node_id(op.by)));
+    read.any(|partition| groups(BucketId { partition, ..own }).iter().all(is_absent_group))
 }
 
 /// What is left of such an answer: a write may be lost, and a read shows nothing.

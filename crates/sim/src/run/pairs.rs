@@ -52,13 +52,12 @@ fn features_of_requests(cx: &Context<'_>) -> BTreeMap<Key, BTreeSet<Feature>> {
     let mut features = cx.findings().had.clone();
     for step in &cx.plan.steps {
         let Some(ask) = step.act.request() else { continue };
+        let expires =
+            matches!(ask.what, RequestKind::Put { ttl_ms: Some(_), .. } | RequestKind::Expire { .. });
         let had = [
             (Feature::Rounds, ask.what.is_atomic()),
             (Feature::Programs, matches!(ask.what, RequestKind::Program(_))),
-            (
-                Feature::Expiry,
-                matches!(ask.what, RequestKind::Put { ttl_ms: Some(_), .. } | RequestKind::Expire { .. }),
-            ),
+            (Feature::Expiry, expires),
             (Feature::Sessions, matches!(step.act, Action::Session(_))),
         ];
         features.entry(cx.key(ask.space, &ask.key)).or_default().extend(present(had));

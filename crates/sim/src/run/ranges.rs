@@ -109,7 +109,7 @@ impl Ranges {
             }
             let RangeClients { space, every_ms, ref by, .. } = group.clients;
             group.timer.schedule(cx, every_ms);
-            let any = 1 + group.draw.below(cx.plan.cluster.nodes as u64) as usize;
+            let any = cx.plan.random_node(&mut group.draw);
             let by = if by.is_empty() { any } else { pick(&mut group.draw, by) };
             if !cx.takes_requests(by) {
                 continue;
@@ -275,15 +275,13 @@ impl Page {
         let wall_ms = wall_ms.saturating_sub(cx.timeline.clocks.behind_ms(Span::new(self.sent, cx.now())));
         let is_dead =
             |record: &Record| record.value.is_none() || record.expiry.at_ms.is_some_and(|at| at < wall_ms);
+        let is_reserved = |key: &Bytes| key.starts_with(&RESERVED_KEY_PREFIX);
         let rules = [
             (self.entries.len() <= self.query.limit as usize, "it exceeds its limit"),
             (keys().is_sorted_by(|a, b| self.query.precedes(a, b)), "its keys are not in order"),
             (keys().all(|key| self.reaches(key)), "a key is outside its bounds"),
             (self.next.iter().all(|next| self.query.contains(next)), "its cursor is outside its bounds"),
-            (
-                !keys().chain(&self.next).any(|key| key.starts_with(&RESERVED_KEY_PREFIX)),
-                "it shows a reserved key",
-            ),
+            (!keys().chain(&self.next).any(is_reserved), "it shows a reserved key"),
             (!self.entries.iter().any(|(_, record)| is_dead(record)), "a key is deleted or has expired"),
         ];
         rules.into_iter().try_for_each(|(holds, otherwise)| if holds { Ok(()) } else { Err(otherwise) })

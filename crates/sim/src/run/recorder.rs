@@ -47,6 +47,7 @@ impl fmt::Display for Key {
 }
 
 /// Turns requests, answers and samples of the replicas into the history that the checker reads.
+#[derive(Default)]
 pub(crate) struct Recorder {
     pub history: History,
     /// Events for [`Recorder::take_events`], if they are kept.
@@ -73,16 +74,11 @@ impl Recorder {
     pub fn new(plan: &Plan, begin: Mono) -> Recorder {
         Recorder {
             history: History::new(history_header(plan), LIMITS),
-            events: None,
             begin,
-            last_ns: 0,
             spaces: plan.cluster.keyspaces.iter().map(|space| space.name.clone()).collect(),
-            ops: Vec::new(),
-            keys: BTreeSet::new(),
-            sent: BTreeMap::new(),
             copies: vec![BTreeMap::new(); plan.cluster.nodes + 1],
             sampled: Some(0),
-            samples: 0,
+            ..Recorder::default()
         }
     }
 
@@ -172,7 +168,7 @@ impl Recorder {
 
     /// Records an answer. Returns its operation; the checker reports an answer without one.
     pub fn complete(&mut self, answer: &ClientResponse) -> Option<usize> {
-        let op = self.sent.get(&(answer.session, answer.number)).copied();
+        let op = self.op_of(answer);
         let Some(outcome) = answer.response.as_ref().map(outcome) else { return op };
         let id = op.map_or(u64::MAX, |op| op as u64);
         let complete = Complete { at_ns: self.ns(answer.at), id, coordinator: None, outcome };
@@ -192,9 +188,8 @@ impl Recorder {
 
     /// Records an answer of which the run knows more than its response says.
     pub fn complete_as(&mut self, at: Mono, op: usize, outcome: Outcome) {
-        self.record(at, |at_ns| {
-            Event::Complete(Complete { at_ns, id: op as u64, coordinator: None, outcome })
-        });
+        let complete = Complete { at_ns: self.ns(at), id: op as u64, coordinator: None, outcome };
+        self.push(Event::Complete(complete));
     }
 
     /// The value of the put of `key` whose answer has named `version`.
@@ -254,17 +249,12 @@ impl Recorder {
             return;
         }
         let is_dropped = version < before && self.may_have_dropped(cluster, k, key);
+        let time = if is_dropped { CopyTime::Dropped } else { CopyTime::Underway };
         match version {
             Some(version) => self.copies[k].insert(key.clone(), (version, cluster.topology().epoch())),
             None => self.copies[k].remove(key),
         };
-        self.push_copy(
-            cluster,
-            k,
-            key,
-            record.as_ref(),
-            if is_dropped { CopyTime::Dropped } else { CopyTime::Underway },
-        );
+        self.push_copy(cluster, k, key, record.as_ref(), time);
     }
 
     /// Whether node `k` may have given up the copy of `key` that was last recorded, because that has moved away or the node was set aside.
@@ -294,10 +284,8 @@ impl Recorder {
 
     fn push_copy(&mut self, cluster: &Cluster, k: usize, key: &Key, record: Option<&Record>, time: CopyTime) {
         let (node, keyspace, record) = (node_id(k), self.keyspace(key), record.map(StoredRecord::from));
-        let key = key.bytes();
-        self.record(cluster.now().mono, |at_ns| {
-            Event::Copy(CopyEvent { at_ns, node, keyspace, key, record, moment: time })
-        });
+        let at_ns = self.ns(cluster.now().mono);
+        self.push(Event::Copy(CopyEvent { at_ns, node, keyspace, key: key.bytes(), record, moment: time }));
     }
 
     /// Records the hint counts of node `k`, which runs, if they are known.
@@ -398,6 +386,7 @@ pub fn history_header(plan: &Plan) -> Header {
         },
         ..Promise::of(&space.name, plan.datacenters.total_copies(space.n) as u8)
     };
+    let name = |k| NodeName { node: node_id(k), name: format!("n{k}") };
     Header {
         version: FORMAT_VERSION,
         made_by: "the simulator".to_owned(),
@@ -406,8 +395,6 @@ pub fn history_header(plan: &Plan) -> Header {
         replay: None,
         initial: Initial::Empty,
         keyspaces: plan.cluster.keyspaces.iter().enumerate().map(promise).collect(),
-        nodes: (1..=plan.cluster.nodes)
-            .map(|k| NodeName { node: node_id(k), name: format!("n{k}") })
-            .collect(),
+        nodes: (1..=plan.cluster.nodes).map(name).collect(),
     }
 }

@@ -176,12 +176,8 @@ impl Group {
                 if !reply.starts_with('-') {
                     let number = reply.parse().unwrap_or(0);
                     let returned = std::mem::replace(&mut reader.returned, number);
-                    reader.reads.push(Read {
-                        at: Mono(0) + cx.now().since(cx.begin),
-                        number,
-                        announced,
-                        returned,
-                    });
+                    let at = Mono(0) + cx.now().since(cx.begin);
+                    reader.reads.push(Read { at, number, announced, returned });
                 }
             }
         }
@@ -252,23 +248,20 @@ impl Group {
             let excuses = |written: u64, other| {
                 let sent = self.begun + self.tick * READS_PER_WRITE * written.saturating_sub(1) as u32;
                 let span = Span::new(sent, Mono(begin.0 + at.0));
+                let may_be_truncated =
+                    truncations.iter().any(|it| it.begun <= span.to && it.may_follow(sent));
                 [
                     (Excuse::Settings, stand_ins.is_some_and(|it| it.overlaps(span))),
                     (Excuse::LostDisks, losses.during(span)),
-                    (
-                        Excuse::Truncations,
-                        truncations.iter().any(|it| it.begun <= span.to && it.may_follow(sent)),
-                    ),
+                    (Excuse::Truncations, may_be_truncated),
                     other,
                 ]
             };
             if cx.must_judge(Rule::R1, excuses(returned, (Excuse::Settings, !is_monotonic))) {
                 cx.count("pipelined read checked");
                 if number < returned {
-                    return cx.fail_key(
-                        &self.key,
-                        format!("a connection of n{to} read {returned}, and then {number} (R1)"),
-                    );
+                    let what = format!("a connection of n{to} read {returned}, and then {number} (R1)");
+                    return cx.fail_key(&self.key, what);
                 }
             }
             if self.acknowledged.contains(&announced)

@@ -134,7 +134,7 @@ impl Serial {
             }
             group.schedule(cx);
             let Group { clients, draw, .. } = group;
-            let any = 1 + draw.below(cx.plan.cluster.nodes as u64) as usize;
+            let any = cx.plan.random_node(draw);
             let by = if clients.by.is_empty() { any } else { pick(draw, &clients.by) };
             let kind = pick(draw, &clients.what);
             if !cx.takes_requests(by) || !self.requests.has_room(by, kind) {
@@ -252,12 +252,8 @@ impl Requests {
     ) -> usize {
         let connection = program.uses_redis_connection().then(|| {
             let name = &cx.plan.cluster.keyspaces[cx.cluster.serial_keyspace().0].name;
-            Box::new(RedisConnection::open_in(
-                cx,
-                by,
-                (Sender::Serial, FIRST_REDIS_CLIENT + self.next_id()),
-                name,
-            ))
+            let client = (Sender::Serial, FIRST_REDIS_CLIENT + self.next_id());
+            Box::new(RedisConnection::open_in(cx, by, client, name))
         });
         self.send_on(cx, by, connection, program, disconnects_at)
     }
@@ -295,14 +291,8 @@ impl Requests {
     fn add_backup(&mut self, cx: &Context<'_>, by: usize, sent: Moment, replies: Vec<String>) {
         let program = Program { form: Form::Snapshots, ..Program::read_all() };
         let (id, ended) = (self.next_id(), self.moment(cx));
-        self.operations.push(Operation {
-            id,
-            by,
-            program,
-            sent,
-            ended,
-            outcome: Outcome::Ran(replies, None),
-        });
+        let outcome = Outcome::Ran(replies, None);
+        self.operations.push(Operation { id, by, program, sent, ended, outcome });
     }
 
     /// Takes an answer if its client has disconnected. A pop that has written stays unknown, so that J1 judges when it ran.
@@ -317,19 +307,15 @@ impl Requests {
 
     /// Ends the requests whose process has stopped or whose client disconnects. Their outcome stays unknown.
     fn end_abandoned(&mut self, cx: &mut Context<'_>) {
-        let is_running = |cx: &Context<'_>, sent: &Sent| {
-            cx.cluster.is_up(sent.by) && cx.cluster.incarnation(sent.by) == sent.incarnation
-        };
         let is_over = |_: &u64, it: &mut Unanswered| {
-            !is_running(cx, &it.sent) || it.disconnects_at.is_some_and(|at| at <= cx.now())
+            !it.sent.is_connected(cx) || it.disconnects_at.is_some_and(|at| at <= cx.now())
         };
-        for (number, Unanswered { id, sent, .. }) in
-            self.unanswered.extract_if(.., is_over).collect::<Vec<_>>()
-        {
+        let abandoned: Vec<_> = self.unanswered.extract_if(.., is_over).collect();
+        for (number, Unanswered { id, sent, .. }) in abandoned {
             self.operations[id].ended = self.moment(cx);
             self.abandoned.insert(number, id);
             cx.report(RunEvent::Text(&format!("#{id}: abandoned")));
-            if is_running(cx, &sent) {
+            if sent.is_connected(cx) {
                 cx.count("blocked client disconnected");
                 cx.cluster.close_connection(sent.session, sent.by);
             }
@@ -385,10 +371,8 @@ fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static s
                 {
                     return Err("lacks a reply or its version");
                 }
-                Outcome::Ran(
-                    replies.iter().map(describe).collect(),
-                    executed.version.filter(|_| executed.is_written),
-                )
+                let version = executed.version.filter(|_| executed.is_written);
+                Outcome::Ran(replies.iter().map(describe).collect(), version)
             }
             _ if executed.is_written => return Err("has written though it has not finished"),
             _ => Outcome::NotRun,

@@ -56,7 +56,8 @@ impl Sessions {
         let context = Box::new(self.contexts.entry((name.clone(), ask.client)).or_default().clone());
         let (value, expiry) = match ask.what {
             RequestKind::Put { ttl_ms, bytes } => {
-                (Some((ask.id.to_string() + &" ".repeat(bytes)).into()), ttl_ms.map(ExpiryRequest::TtlMs))
+                let value = ask.id.to_string() + &" ".repeat(bytes);
+                (Some(Box::new(value.into())), ttl_ms.map(ExpiryRequest::TtlMs))
             }
             _ => (None, None),
         };
@@ -64,15 +65,7 @@ impl Sessions {
         let body = match ask.what {
             RequestKind::Get => RequestBody::CausalGet { keyspace, key, level, context },
             RequestKind::Truncate => RequestBody::Truncate { keyspace, level, version, force: false },
-            _ => RequestBody::CausalWrite {
-                keyspace,
-                key,
-                value: value.map(Box::new),
-                level,
-                expiry,
-                version,
-                context,
-            },
+            _ => RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context },
         };
         self.events += 1;
         let operations = self.keys.entry(name.clone()).or_default();
@@ -178,14 +171,11 @@ impl Sessions {
 pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
     let (bucket, running) = (cx.bucket_of(key), cx.running());
     let set_aside = |node| Some((node, cx.timeline.keyspaces.away_until(bucket.keyspace, node)?));
+    let groups = cx.groups_ever_counted(key, Level::EachQuorum, 1);
     Circumstances {
         has_siblings: cx.plan.cluster.keyspaces[key.space].has_siblings(),
         losses: cx.losses_of(key),
-        replicas: cx
-            .groups_ever_counted(key, Level::EachQuorum, 1)
-            .map(|group| group.len())
-            .min()
-            .unwrap_or(1),
+        replicas: groups.map(|group| group.len()).min().unwrap_or(1),
         stand_ins: cx.stand_ins(key.space),
         set_aside: cx.nodes().map(node_id).filter_map(set_aside).collect(),
         // A key that was never written reads as the tombstone of the last truncation.
@@ -221,10 +211,7 @@ fn unexpected(operation: &Operation) -> Option<String> {
         && sees.as_ref().is_none_or(|sees| is_answered && sees.iter().eq(values.keys()))
         && wanted.as_ref().is_none_or(|wanted| wanted == clock);
     (!is_met).then(|| {
-        format!(
-            "#{} was not expected to end as {ending:?}, with {:?} and the clock {clock:?}",
-            ask.id,
-            values.keys()
-        )
+        let (id, values) = (ask.id, values.keys());
+        format!("#{id} was not expected to end as {ending:?}, with {values:?} and the clock {clock:?}")
     })
 }

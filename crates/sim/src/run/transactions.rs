@@ -134,10 +134,7 @@ impl Transactions {
 
     /// Ends the requests whose process has stopped, and sends those that are due.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
-        let is_lost = |id: &usize, _: &mut _| {
-            let Sent { by, incarnation, .. } = self.requests[*id].sent;
-            !cx.cluster.is_up(by) || cx.cluster.incarnation(by) != incarnation
-        };
+        let is_lost = |id: &usize, _: &mut _| !self.requests[*id].sent.is_connected(cx);
         for (id, _) in self.unanswered.extract_if(.., is_lost).collect::<Vec<_>>() {
             self.requests[id].ended = self.moment(cx);
             let origin = self.requests[id].origin;
@@ -211,18 +208,11 @@ impl Transactions {
             connection.deadline_ms = deadline_ms;
             connection.send(cx, request.program.encode());
             let replies = connection.take_decoded();
-            connection
-                .last_sent
-                .take()
-                .unwrap_or_else(|| panic!("#{id} does not reach its node: {replies:?}"))
+            let sent = connection.last_sent.take();
+            sent.unwrap_or_else(|| panic!("#{id} does not reach its node: {replies:?}"))
         } else {
-            cx.send(
-                Sender::Transactions,
-                CLIENT,
-                origin.by,
-                deadline_ms,
-                request.body(&cx.cluster, keyspace.id()),
-            )
+            let body = request.body(&cx.cluster, keyspace.id());
+            cx.send(Sender::Transactions, CLIENT, origin.by, deadline_ms, body)
         };
         self.unanswered.insert(id, connection);
         self.groups[origin.group].requests.push(id);

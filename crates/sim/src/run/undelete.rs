@@ -69,13 +69,11 @@ impl Kept {
         let is_sloppy = topology.keyspace(keyspace)?.policy().sloppy;
         let members = topology.members().iter().map(|member| member.node);
         let absent: Vec<_> = members.filter(|node| all.iter().all(|it| it.node != *node)).collect();
-        let is_covered = PartitionId::all()
-            .flat_map(|partition| {
-                counted_groups(topology, BucketId { keyspace, partition }, Level::Quorum, None)
-            })
-            .all(|voters| {
-                absent.iter().filter(|node| is_sloppy || voters.contains(node)).count() <= voters.len() / 2
-            });
+        let groups =
+            |partition| counted_groups(topology, BucketId { keyspace, partition }, Level::Quorum, None);
+        let is_covered = PartitionId::all().flat_map(groups).all(|voters| {
+            absent.iter().filter(|node| is_sloppy || voters.contains(node)).count() <= voters.len() / 2
+        });
         let mut records = BTreeMap::<Bytes, Record>::new();
         for (key, record) in all.iter().flat_map(|it| &it.records) {
             records.entry(key.clone()).or_insert_with(|| record.clone()).merge(record);
@@ -143,10 +141,9 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
         let may_be_truncated = version.timestamp <= kept.mark && !others.is_empty()
             || kept.records.is_empty()
                 && others.iter().any(|other| other.may_follow(Mono(cx.begin.0 + first_attempt.begun.0)));
-        let is_kept = kept
-            .records
-            .get(op.key.name.as_bytes())
-            .map_or_else(|| may_vanish(&op.key, version), |record| record.newest() >= version);
+        let record = kept.records.get(op.key.name.as_bytes());
+        let is_kept =
+            record.map_or_else(|| may_vanish(&op.key, version), |record| record.newest() >= version);
         (is_promised
             && !may_be_truncated
             && !is_kept
@@ -154,9 +151,8 @@ fn check_truncation(cx: &mut Context<'_>, id: usize) {
         .then(|| (op.key.clone(), version))
     });
     if let Some((key, version)) = missing {
-        cx.fail_key(
-            &key,
-            format!("the snapshots before truncation #{id} lack the acknowledged write {version} (Y2)"),
-        );
+        let what =
+            format!("the snapshots before truncation #{id} lack the acknowledged write {version} (Y2)");
+        cx.fail_key(&key, what);
     }
 }

@@ -167,11 +167,8 @@ fn loads(cx: &Context<'_>) -> impl Iterator<Item = (usize, WatchLoad)> {
 
 fn largest_value(cx: &Context<'_>) -> usize {
     let requests = cx.plan.steps.iter().filter_map(|step| step.act.request());
-    requests
-        .filter(|ask| !cx.plan.is_cache(ask.space))
-        .map(|ask| if let RequestKind::Put { bytes, .. } = ask.what { bytes } else { 0 })
-        .max()
-        .unwrap_or(0)
+    let bytes = |what: &RequestKind| if let RequestKind::Put { bytes, .. } = what { *bytes } else { 0 };
+    requests.filter(|ask| !cx.plan.is_cache(ask.space)).map(|ask| bytes(&ask.what)).max().unwrap_or(0)
 }
 
 /// W4: without a fault or change, a write takes no longer than its syncs and ticks. With data centres, G2 says so.

@@ -199,10 +199,8 @@ impl Journals {
             let Some(written) = write.version.filter(|it| it.timestamp > times.flushed) else {
                 return cx.violated(format!("the journal {version} has a write that was flushed (J2)"));
             };
-            self.committed
-                .entry(key.clone())
-                .or_default()
-                .insert((written, write.value.as_deref().map(value_hash)));
+            let states = self.committed.entry(key.clone()).or_default();
+            states.insert((written, write.value.as_deref().map(value_hash)));
             let state = match (&write.value, write.expires_at_ms) {
                 _ if key.starts_with(&RESERVED_KEY_PREFIX) => continue,
                 (None, _) => Written::Deleted,

@@ -25,10 +25,6 @@ pub(crate) fn counted_groups(
             _ => vec![set.to_vec()],
         }
     };
-    keyspace
-        .replica_sets(bucket.partition)
-        .sets()
-        .zip(keyspace.homes(bucket.partition))
-        .flat_map(of_set)
-        .collect()
+    let sets = keyspace.replica_sets(bucket.partition);
+    sets.sets().zip(keyspace.homes(bucket.partition)).flat_map(of_set).collect()
 }

@@ -125,12 +125,8 @@ impl Promises {
         let is_incomplete =
             cx.replicas.is_behind(k, partition) || shard.is_outdated(BucketId { keyspace, partition });
         // A conversion ends all rounds, and does not compare tombstones. So repair may still bring one below a late promise.
-        let is_void = record.value.is_none()
-            && shard
-                .active_topology()
-                .topology
-                .keyspace(keyspace)
-                .is_some_and(|it| it.spec().converted_at().is_some());
+        let known = shard.active_topology().topology.keyspace(keyspace);
+        let is_void = record.value.is_none() && known.is_some_and(|it| it.spec().converted_at().is_some());
         if cx.logged.newest_appended(node_id(k), &id.2) < Some(version)
             && version < promise
             && !is_incomplete

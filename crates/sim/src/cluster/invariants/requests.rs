@@ -245,10 +245,8 @@ fn check_ceiling(cx: &mut Context<'_>, by: ShardId, version: Version) {
 
 /// The disks of each replica set of a bucket.
 fn disks(topology: &Topology, bucket: BucketId) -> Vec<BTreeSet<DiskId>> {
-    let sets = topology
-        .keyspace(bucket.keyspace)
-        .into_iter()
-        .flat_map(|one| one.replica_sets(bucket.partition).sets());
+    let keyspace = topology.keyspace(bucket.keyspace);
+    let sets = keyspace.into_iter().flat_map(|one| one.replica_sets(bucket.partition).sets());
     sets.map(|set| set.iter().filter_map(|node| topology.member(*node)?.disk).collect()).collect()
 }
 

@@ -137,11 +137,8 @@ fn check_only_replica(cx: &mut Context<'_>, (shard, epoch): (ShardId, u64), id: 
         let sets = topology.keyspace(id.0).map(|keyspace| keyspace.replica_sets(cx.partition_of(&id.1)));
         sets.is_some_and(|sets| sets.replicas().eq([node_id(shard.0)]))
     };
-    if !cx
-        .topologies
-        .range(epoch..=cx.replicas.topology_of(shard).epoch())
-        .any(|(_, topology)| is_alone(topology))
-    {
+    let mut topologies = cx.topologies.range(epoch..=cx.replicas.topology_of(shard).epoch());
+    if !topologies.any(|(_, topology)| is_alone(topology)) {
         cx.violated(format!(
             "n{} makes the change {ballot} without a promise, though the key has other replicas",
             shard.0

@@ -30,14 +30,9 @@ pub(in crate::run) fn check(cx: &mut Context<'_>) {
 /// The same through these `nodes`, which take turns.
 pub(in crate::run) fn check_through(cx: &mut Context<'_>, nodes: &[usize]) -> Result<(), String> {
     for (space, spec) in cx.plan.cluster.keyspaces.clone().iter().enumerate() {
-        let is_ordered = |k: &usize| {
-            cx.cluster
-                .active_topology(*k)
-                .topology
-                .keyspace(spec.id())
-                .is_some_and(|it| it.spec().is_ordered())
-        };
-        if !nodes.first().is_some_and(is_ordered) {
+        let keyspace =
+            nodes.first().and_then(|k| cx.cluster.active_topology(*k).topology.keyspace(spec.id()));
+        if !keyspace.is_some_and(|it| it.spec().is_ordered()) {
             continue;
         }
         let records = compare(&mut cx.cluster, nodes, spec.id())

@@ -45,10 +45,8 @@ impl RedisConnection {
     /// A connection of `client` to the keyspace `name`, whose kind and levels it takes from the topology of its node.
     pub fn open_in(cx: &Context<'_>, node: usize, client: (Sender, u64), name: &str) -> RedisConnection {
         let settings = settings(cx, name, None);
-        RedisConnection {
-            following: Some((settings.clone(), None)),
-            ..RedisConnection::new(cx, node, client, settings)
-        }
+        let following = Some((settings.clone(), None));
+        RedisConnection { following, ..RedisConnection::new(cx, node, client, settings) }
     }
 
     fn new(cx: &Context<'_>, node: usize, client: (Sender, u64), settings: Settings) -> RedisConnection {
@@ -106,11 +104,8 @@ impl RedisConnection {
         if let Some(response) = answer.response.clone().filter(|_| self.is_open(cx)) {
             self.follow_topology(cx);
             let mut effects = Effects::default();
-            self.machine.on_response(
-                cx.cluster.now_at(self.node),
-                Response { number, ..response },
-                &mut effects,
-            );
+            let response = Response { number, ..response };
+            self.machine.on_response(cx.cluster.now_at(self.node), response, &mut effects);
             self.carry_out(cx, effects);
         }
     }

@@ -121,11 +121,8 @@ impl Run<'_> {
         if self.cx.plan.has_large_runs() || self.cx.plan.has_serial_clients(&[SerialKind::Polls]) {
             self.check_idle_waiters(by);
         }
-        send(
-            self,
-            1 + by % nodes,
-            Program::of([format!("RPUSH {LAST_LIST}{}", " last".repeat(LAST_WAITERS))]),
-        );
+        let push = Program::of([format!("RPUSH {LAST_LIST}{}", " last".repeat(LAST_WAITERS))]);
+        send(self, 1 + by % nodes, push);
         self.run_for(WAKE_WITHIN + far_time(&self.cx) + Duration::from_millis(500));
         self.cx.nodes().for_each(|by| send(self, by, Program::read_all()));
         if self.cx.plan.has_serial_clients(&[SerialKind::Sets, SerialKind::Streams]) {
@@ -133,9 +130,8 @@ impl Run<'_> {
         }
         // The runner may take the reads of the nodes one after the other.
         self.run_for(Duration::from_secs(2) + nodes as u32 * far_time(&self.cx));
-        for Operation { id, by, program, outcome, .. } in
-            ids.iter().map(|id| &self.serial.requests.operations[*id])
-        {
+        for id in ids {
+            let Operation { id, by, program, outcome, .. } = &self.serial.requests.operations[id];
             if !matches!(outcome, Outcome::Ran(..)) {
                 let command = &program.commands[0];
                 self.cx.fail(format!(

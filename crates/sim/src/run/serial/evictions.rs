@@ -69,12 +69,8 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
 /// J13. A runner may not know the latest quota yet, so any of the run justifies an eviction.
 fn check_sizes(cx: &mut Context<'_>) {
     let keyspace = cx.cluster.serial_keyspace().1;
-    let quotas: Vec<u64> = cx
-        .topologies()
-        .by_epoch()
-        .values()
-        .filter_map(|it| Some(it.keyspace(keyspace)?.policy().keys_max))
-        .collect();
+    let keyspaces = cx.topologies().by_epoch().values().filter_map(|it| it.keyspace(keyspace));
+    let quotas: Vec<u64> = keyspaces.map(|it| it.policy().keys_max).collect();
     let journals = &cx.cluster.invariants().journals;
     let (mut keys, mut counts) = (BTreeMap::<&Bytes, (Timestamp, Written)>::new(), [0; 2]);
     for (stamp, writes) in &journals.commits {

@@ -4,7 +4,7 @@ use quorate_types::Refusal;
 use std::time::Duration;
 
 use quorate_serial::journal_key;
-use quorate_wire::{FailedIn, Failure, ResponseBody};
+use quorate_wire::ResponseBody;
 
 use super::history::{Operation, Outcome};
 use crate::plan::SerialExpect;
@@ -37,13 +37,7 @@ pub(super) fn check(cx: &mut Context<'_>, operation: &Operation, body: &Response
         }
         SerialExpect::NoRoom => {
             cx.count("push refused for lack of room");
-            matches!(
-                body,
-                ResponseBody::Failed(
-                    FailedIn::Admission,
-                    Failure::Refused(Refusal::DiskFull | Refusal::MemoryFull)
-                )
-            )
+            [Refusal::DiskFull, Refusal::MemoryFull].map(ResponseBody::refused).contains(body)
         }
     };
     if !is_met {

@@ -22,11 +22,8 @@ pub(super) fn check(cx: &mut Context<'_>, operations: &[Operation]) {
     for key in EXPIRING {
         let command = format!("LRANGE {key} 0 -1");
         let reads: Vec<_> = operations.iter().filter_map(|it| Some((it, reply_to(it, &command)?))).collect();
-        let empty: Vec<&Operation> = reads
-            .iter()
-            .filter(|(it, reply)| *reply == "[]" && it.sent.0 >= since)
-            .map(|(it, _)| *it)
-            .collect();
+        let empty = reads.iter().filter(|(it, reply)| *reply == "[]" && it.sent.0 >= since);
+        let empty: Vec<&Operation> = empty.map(|(it, _)| *it).collect();
         let mut missed = BTreeMap::<usize, Option<&Operation>>::new();
         for (read, reply) in reads {
             let Some(writer) = writer_of(reply) else { continue };

@@ -228,11 +228,8 @@ impl<'a> Search<'a> {
                 let is_later =
                     |at: &usize| answered[*at].by == operation.by && answered[*at].sent > operation.ended;
                 let writes_max = writes.iter().position(is_later).unwrap_or(writes.len());
-                (position.is_some() || !is_irrelevant).then_some(Uncertain {
-                    operation,
-                    position,
-                    writes_max,
-                })
+                let uncertain = Uncertain { operation, position, writes_max };
+                (position.is_some() || !is_irrelevant).then_some(uncertain)
             });
         Search { uncertain: uncertain.collect(), answered, writes, unexplained, delay_max: Duration::MAX }
     }
@@ -346,11 +343,9 @@ impl<'a> Search<'a> {
             operation.sent.0 <= logged
                 && (logged.since(operation.ended.0) <= self.delay_max || is_among_last(logged))
         };
-        between
-            .find(|(commit, (count, logged))| {
-                commit.1 == operation.by && taken(*commit) < *count && is_in_time(*logged)
-            })
-            .map(|(commit, _)| *commit)
+        between.find_map(|(commit, (count, logged))| {
+            (commit.1 == operation.by && taken(commit) < *count && is_in_time(*logged)).then_some(*commit)
+        })
     }
 
     /// Describes the request that ends first among those that can't follow `prefix`, and the next write.

@@ -53,11 +53,8 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
         }
         let after = call(cluster, k, &Program::read_all())?;
         if after != before {
-            let first = Program::read_all()
-                .commands
-                .into_iter()
-                .zip(before.iter().zip(&after))
-                .find(|(_, (a, b))| a != b);
+            let mut replies = Program::read_all().commands.into_iter().zip(before.iter().zip(&after));
+            let first = replies.find(|(_, (a, b))| a != b);
             return Err(format!("n{k} reads other values than before the backup: {first:?}"));
         }
     }

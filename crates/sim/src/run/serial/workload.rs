@@ -165,11 +165,10 @@ impl Program {
                 let pause_ms = words[1].parse().expect("a pause is a number");
                 RequestBody::Settle { keyspace, journal: Some(journal_key(keyspace)), pause_ms }
             }
-            (Form::Redis, _) => RequestBody::Program {
-                keyspace,
-                key: Some(journal_key(keyspace)),
-                program: Box::new(self.for_node()),
-            },
+            (Form::Redis, _) => {
+                let program = Box::new(self.for_node());
+                RequestBody::Program { keyspace, key: Some(journal_key(keyspace)), program }
+            }
             _ => self.native_body(cluster, keyspace, None),
         }
     }
@@ -185,21 +184,15 @@ impl Program {
                 RequestBody::Page { keyspace, partition, start, limit: 1_000, level }
             }
             (_, "GET") => RequestBody::Get { keyspace, key, level },
-            (_, "SET") => RequestBody::Put {
-                keyspace,
-                key,
-                value: value(),
-                level,
-                expiry: ExpiryRequest::Never,
-                version,
-            },
+            (_, "SET") => {
+                let expiry = ExpiryRequest::Never;
+                RequestBody::Put { keyspace, key, value: value(), level, expiry, version }
+            }
             (_, "DELETE") => RequestBody::Delete { keyspace, key, level, version },
-            (_, "APPEND") => RequestBody::Change {
-                keyspace,
-                key,
-                commands: vec![Command::Append(value())],
-                id: ChangeId::New,
-            },
+            (_, "APPEND") => {
+                let commands = vec![Command::Append(value())];
+                RequestBody::Change { keyspace, key, commands, id: ChangeId::New }
+            }
             _ => RequestBody::Truncate { keyspace, level, version, force: false },
         }
     }

@@ -24,12 +24,8 @@ impl WrongClock {
     }
 
     fn is_ahead(&self) -> bool {
-        matches!(
-            self.error,
-            ClockError::Step { ms: 1.. }
-                | ClockError::Strobe { ms: 1.., .. }
-                | ClockError::Drift { ppm: 1.. }
-        )
+        use ClockError::{Drift, Step, Strobe};
+        matches!(self.error, Step { ms: 1.. } | Strobe { ms: 1.., .. } | Drift { ppm: 1.. })
     }
 
     /// Peers need some time to learn of a correction. Versions stay ahead until the right time has reached them.

@@ -64,10 +64,8 @@ impl Backup {
         self.taken += 1;
         for key in self.keys.iter().filter(|key| cx.replicas_of(key).contains(&self.taken)) {
             if let Some(record) = cx.cluster.copy_in(key.space, self.taken, key.name.as_bytes()) {
-                self.records
-                    .entry(key.clone())
-                    .and_modify(|known| _ = known.merge(&record))
-                    .or_insert(record);
+                let entry = self.records.entry(key.clone());
+                entry.and_modify(|known| _ = known.merge(&record)).or_insert(record);
             }
         }
         true

@@ -118,7 +118,7 @@ impl Client {
     }
 
     fn close_connection(&mut self, cx: &mut Context<'_>) {
-        if let Some(Connection { last, .. }) = self.connection.take().filter(|it| it.is_open(cx)) {
+        if let Some(Connection { last, .. }) = self.connection.take().filter(|it| it.last.is_connected(cx)) {
             cx.cluster.close_session(last.session, last.by);
         }
         (self.due, self.last_active) = (cx.now(), cx.now());
@@ -145,7 +145,7 @@ impl Client {
     }
 
     pub fn send_due(&mut self, cx: &mut Context<'_>) {
-        let is_broken = self.connection.as_ref().is_some_and(|it| !it.is_open(cx));
+        let is_broken = self.connection.as_ref().is_some_and(|it| !it.last.is_connected(cx));
         if self.is_paused || (cx.now() < self.due && !is_broken) {
             return;
         }
@@ -221,23 +221,14 @@ impl Client {
 
     pub fn check_after_restore(&mut self, cx: &mut Context<'_>, by: usize) {
         let first = (0..EMPTY_ANSWERS_MAX).find_map(|_| {
-            let ResponseBody::Watched(watched) = cx.cluster.call(by, self.watcher.next_request(WAIT_MS))
-            else {
-                return None;
-            };
+            let answer = cx.cluster.call(by, self.watcher.next_request(WAIT_MS));
+            let ResponseBody::Watched(watched) = answer else { return None };
             self.watcher.on_response(*watched).into_iter().find(|event| *event != WatchEvent::Stalled)
         });
-        match first {
-            Some(WatchEvent::Reset(_)) => cx.count("watcher reset after a restore"),
-            _ => {
-                cx.fail(format!("after a restore, watcher {} gets {first:?} and no reset (W1)", self.number));
-            }
+        if matches!(first, Some(WatchEvent::Reset(_))) {
+            cx.count("watcher reset after a restore");
+        } else {
+            cx.fail(format!("after a restore, watcher {} gets {first:?} and no reset (W1)", self.number));
         }
-    }
-}
-
-impl Connection {
-    fn is_open(&self, cx: &Context<'_>) -> bool {
-        cx.cluster.is_up(self.last.by) && cx.cluster.incarnation(self.last.by) == self.last.incarnation
     }
 }

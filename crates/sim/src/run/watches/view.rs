@@ -222,10 +222,8 @@ impl View {
         let mut groups = cx.groups_ever_counted(&any_key, Level::LocalQuorum, by);
         let has_history = self.must_follow_moves(cx, by)
             || groups.all(|group| group.len() > disturbed && group.iter().all(is_near));
-        let has_checkpoints = plan
-            .storage
-            .checkpoint_interval_ms
-            .is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms);
+        let interval_ms = plan.storage.checkpoint_interval_ms;
+        let has_checkpoints = interval_ms.is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms);
         let during = |causes| cx.timeline.disturbances.during(causes, Span::new(self.since, cx.now()));
         [
             (Excuse::Waiting, !self.keeps_up),
@@ -292,10 +290,8 @@ impl View {
             values.iter().filter(|value| !value.is_expired(wall_ms)).map(Sibling::to_record).collect()
         };
         let record = self.records.get(key).and_then(Option::as_ref);
-        let (watched, stored) = (
-            record.map_or(Vec::new(), |it| live(&Siblings::of(it.view()).visible(wall_ms, None).values)),
-            live(stored),
-        );
+        let visible = record.map(|it| Siblings::of(it.view()).visible(wall_ms, None).values);
+        let [watched, stored] = [&visible.unwrap_or_default(), stored].map(live);
         cx.count("key of a watcher checked");
         cx.judges(key, &[Feature::Watches]);
         if watched != stored {
@@ -310,14 +306,9 @@ impl View {
 
 impl fmt::Display for View {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let View { number, resets, .. } = self;
         let state = if self.is_synced { "synced" } else { "not synced" };
-        write!(
-            f,
-            "watcher {} is {state}, with {} keys after {} resets",
-            self.number,
-            self.keys(),
-            self.resets
-        )
+        write!(f, "watcher {number} is {state}, with {} keys after {resets} resets", self.keys())
     }
 }
 
@@ -366,17 +357,12 @@ fn may_purge(cx: &Context<'_>) -> bool {
 /// docs/operations/storage.md: "Without `starts`, watchers read their keys again."
 fn may_change_lineage(cx: &Context<'_>) -> bool {
     let losses = Losses::of_cluster(cx);
+    let revives_old_data = |fault: &Fault| matches!(fault, Fault::OldDisk { .. } | Fault::StaleReads { .. });
+    let is_forced = |act: &Action| matches!(act, Action::Change { what: Change::Force { .. }, .. });
     cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| losses.includes(*node)))
         || (1..=cx.plan.cluster.nodes).any(|k| cx.cluster.has_lost_starts(k))
-        || cx
-            .plan
-            .faults()
-            .any(|(_, fault)| matches!(fault, Fault::OldDisk { .. } | Fault::StaleReads { .. }))
-        || cx
-            .plan
-            .steps
-            .iter()
-            .any(|step| matches!(step.act, Action::Change { what: Change::Force { .. }, .. }))
+        || cx.plan.faults().any(|(_, fault)| revives_old_data(fault))
+        || cx.plan.steps.iter().any(|step| is_forced(&step.act))
 }
 
 fn describe(event: &WatchEvent) -> String {
