@@ -59,11 +59,8 @@ const CLUSTER_ARGS: [&str; 10] = [
 pub fn grammar() -> Command {
     let hidden = |arg: &Arg| arg.clone().hide(true);
     let command = help::with_groups_and_examples(without_empty_variables(Cli::command()));
-    let of_clusters: Vec<Arg> = command
-        .get_arguments()
-        .filter(|arg| CLUSTER_ARGS.contains(&arg.get_id().as_str()))
-        .map(hidden)
-        .collect();
+    let is_of_clusters = |arg: &&Arg| CLUSTER_ARGS.contains(&arg.get_id().as_str());
+    let of_clusters: Vec<Arg> = command.get_arguments().filter(is_of_clusters).map(hidden).collect();
     OFFLINE.into_iter().fold(command, |command, verb| {
         command.mut_subcommand(verb, |offline| offline.args(of_clusters.clone()))
     })

@@ -84,11 +84,8 @@ pub fn run(args: &Cert, global: &Global, here: &Path) -> Result<Answer, Answer> 
             let cert = ca.cert.with_file_name(format!("client.{}.crt", checked_name(name)?));
             let pair = Pair::beside(cert);
             Authority::open(&ca)?.issue(&pair, &Holder::Client(name), *valid_for)?;
-            listing(
-                "cert client",
-                &[pair.cert],
-                "next:  give it with its .key and the certificate of the nodes' CA to the client\n",
-            )
+            let note = "next:  give it with its .key and the certificate of the nodes' CA to the client\n";
+            listing("cert client", &[pair.cert], note)
         }
         CertVerb::Show => listing("cert show", &files.existing(), ""),
     }
@@ -167,11 +164,8 @@ impl Files {
             }
             _ => "copy the CA's certificate, and its own .crt and .key, to each node",
         };
-        listing(
-            "cert init",
-            &written,
-            &format!("{notes}note:  keep {} off the nodes\nnext:  {next}\n", ca.key.display()),
-        )
+        let note = format!("{notes}note:  keep {} off the nodes\nnext:  {next}\n", ca.key.display());
+        listing("cert init", &written, &note)
     }
 
     fn nodes(&self, ids: Vec<String>, certificate: &NodeCertificate) -> Result<Vec<Node>, Answer> {
@@ -281,12 +275,8 @@ fn issue(
 }
 
 fn checked_name(name: &str) -> Result<&str, Answer> {
-    let invalid = || {
-        refused(
-            &format!("{name:?} is not a valid name"),
-            "1 to 64 letters, digits, dots, dashes or underscores",
-        )
-    };
+    let advice = "1 to 64 letters, digits, dots, dashes or underscores";
+    let invalid = || refused(&format!("{name:?} is not a valid name"), advice);
     Some(name).filter(|name| is_name(name)).ok_or_else(invalid)
 }
 
@@ -299,13 +289,8 @@ fn listing(verb: &str, files: &[PathBuf], note: &str) -> Result<Answer, Answer> 
             let (file, holder) = (file.display().to_string(), summary::holder(&certificate));
             let CertificateFields { cluster, validity, hosts, subject, serial, .. } = certificate;
             let cluster_text = cluster.as_deref().unwrap_or("-").escape_debug().to_string();
-            table.row([
-                file.clone(),
-                holder.clone(),
-                cluster_text,
-                summary::expiry(&validity),
-                hosts.join(", "),
-            ]);
+            let expiry = summary::expiry(&validity);
+            table.row([file.clone(), holder.clone(), cluster_text, expiry, hosts.join(", ")]);
             rows.push(json!({
                 "file": file, "for": holder, "cluster": cluster, "ends_at_ms": validity.expires_at * 1000, "hosts": hosts,
                 "subject": subject, "serial": serial,

@@ -37,11 +37,8 @@ pub fn run(args: &Dashboard, global: &Global, here: &Path, screen: &mut Screen<'
     runtime()?.block_on(async {
         let session = Session::open(global, here).await?;
         let cluster = gather(&session, "dashboard").await?;
-        let what = format!(
-            "cluster {}, {}",
-            cluster.view.cluster_name,
-            counted(cluster.view.nodes.len() as u64, "node")
-        );
+        let nodes = counted(cluster.view.nodes.len() as u64, "node");
+        let what = format!("cluster {}, {nodes}", cluster.view.cluster_name);
         listener.serve_until_interrupted(frontend(session, cluster, new_feed()), &what, screen).await
     })
 }

@@ -60,11 +60,8 @@ pub async fn ttl(session: &Session, args: &Get) -> Result<Answer, Answer> {
     let Read::Found(record) = &reply.value.newest else {
         fields["result"] = json!("not_found");
         let note = stand_ins_note(reply.receipt.as_deref(), &session.names);
-        return Err(Answer::failure(
-            Exit::No,
-            fields,
-            format!("kvctl: key {} not found\n{note}", quoted_key(key)),
-        ));
+        let note = format!("kvctl: key {} not found\n{note}", quoted_key(key));
+        return Err(Answer::failure(Exit::No, fields, note));
     };
     let left_ms = record.expiry.at_ms.map(|at_ms| at_ms.saturating_sub(wall_ms()));
     fields["result"] = json!("found");

@@ -47,13 +47,8 @@ fn busiest_text(keys: &HotKeys, names: &Names) -> String {
     let mut table = Table::default().right(&["SHARE", "READS/S", "WRITES/S"]).left(&["KEYSPACE", "KEY"]);
     for key in &keys.busiest {
         let share = format!("{:.1}%", 100.0 * key.requests() as f64 / keys.requests.max(1) as f64);
-        table.row([
-            share,
-            rate(key.reads),
-            rate(key.writes),
-            names.keyspace(key.name.keyspace),
-            key_text(&key.name),
-        ]);
+        let keyspace = names.keyspace(key.name.keyspace);
+        table.row([share, rate(key.reads), rate(key.writes), keyspace, key_text(&key.name)]);
     }
     let rows = if table.is_empty() { "No key stands out.\n".to_owned() } else { table.render() };
     format!(
@@ -85,11 +80,8 @@ fn caveats(keys: &HotKeys, hidden: &[String], failures: &[String]) -> String {
         );
     }
     if !hidden.is_empty() {
-        let _ = writeln!(
-            text,
-            "Keys are left out because you may not read their keyspaces: {}.",
-            hidden.join(", ")
-        );
+        let hidden = hidden.join(", ");
+        let _ = writeln!(text, "Keys are left out because you may not read their keyspaces: {hidden}.");
     }
     for failure in failures {
         let _ = writeln!(text, "No figures from {failure}");

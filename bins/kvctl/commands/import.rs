@@ -353,15 +353,9 @@ impl Importer<'_> {
 
     fn reject(&mut self, line: u64, key: Option<&[u8]>, reason: &str, text: &str) -> Result<(), Problem> {
         self.rejects.add(line, key, reason, text).map_err(|error| {
-            let why = format!(
-                "record {line} is rejected, and {} can't be written: {error}",
-                self.rejects.path.display()
-            );
-            Problem::new(
-                Exit::Files,
-                harmless(&why),
-                "name another file with --rejects, and run the import again",
-            )
+            let file = self.rejects.path.display();
+            let why = harmless(&format!("record {line} is rejected, and {file} can't be written: {error}"));
+            Problem::new(Exit::Files, why, "name another file with --rejects, and run the import again")
         })
     }
 
@@ -376,11 +370,8 @@ impl Importer<'_> {
             _ => Exit::Files,
         };
         let name = without_password(&self.args.source.to_string_lossy());
-        Problem::new(
-            exit,
-            harmless(&format!("can't import {name}: {error}")),
-            "correct that, and run the import again",
-        )
+        let why = harmless(&format!("can't import {name}: {error}"));
+        Problem::new(exit, why, "correct that, and run the import again")
     }
 
     fn answer(&self, problem: Option<Problem>) -> Answer {
@@ -394,11 +385,9 @@ impl Importer<'_> {
             (deleted, "deleted in the source"),
             (rejected, "rejected"),
         ];
-        let others: Vec<String> = others
-            .iter()
-            .filter(|(number, _)| *number > 0)
-            .map(|(number, what)| format!(", {} {what}", count(*number)))
-            .collect();
+        let others = others.iter().filter(|(number, _)| *number > 0);
+        let others: Vec<String> =
+            others.map(|(number, what)| format!(", {} {what}", count(*number))).collect();
         let summary = format!("{} {result}{}", counted(imported, "record"), others.concat());
         let mut answer = match problem {
             Some(problem) if sent == 0 => problem.answer("import", "nothing was written"),

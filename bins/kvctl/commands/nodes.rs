@@ -187,13 +187,8 @@ fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answ
 
 /// The shares of the nodes in one ring with `n` replicas, as text and as JSON.
 fn shares(view: &RingView, n: usize, args: &Ring, terminal: Option<Terminal>) -> (String, Vec<Value>) {
-    let mut table = Table::default().left(&["NODE", "ADDRESS", "ZONE"]).right(&[
-        "CAPACITY",
-        "VNODES",
-        "OWNS FIRST",
-        "HOLDS",
-        "LOAD",
-    ]);
+    let figures = ["CAPACITY", "VNODES", "OWNS FIRST", "HOLDS", "LOAD"];
+    let mut table = Table::default().left(&["NODE", "ADDRESS", "ZONE"]).right(&figures);
     let ownership = ring_of(view).filter(|_| n > 0).map(|ring| ring.ownership(n)).unwrap_or_default();
     let mut nodes: Vec<_> =
         view.nodes.iter().filter(|node| args.node.as_ref().is_none_or(|name| *name == node.name)).collect();

@@ -25,10 +25,8 @@ pub async fn range(
     let needs_all = args.limit.is_none() && (screen.look)().is_none();
     selection.limit += u32::from(needs_all);
     let is_full = |slice: &Slice| {
-        Collection::parse_header(&slice.elements)
-            .ok()
-            .flatten()
-            .is_some_and(|read| read.len() >= selection.limit as usize)
+        let read = Collection::parse_header(&slice.elements).ok().flatten();
+        read.is_some_and(|read| read.len() >= selection.limit as usize)
     };
     let transactions =
         Transactions::new(&session.client, request.keyspace.as_deref(), session.options(request, None)?);

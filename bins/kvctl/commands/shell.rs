@@ -94,11 +94,8 @@ pub fn run(
             shell.redis.keyspace = keyspace.map(str::to_owned);
             shell.redis.addrs.extend(resp_addr.map(without_password));
             if let Some(view) = shell.session.view.as_ref().filter(|_| shell.lines.are_typed()) {
-                writeln!(
-                    screen.err,
-                    "connected to cluster {}; `help` lists the commands",
-                    view.cluster_name
-                )?;
+                let name = &view.cluster_name;
+                writeln!(screen.err, "connected to cluster {name}; `help` lists the commands")?;
             }
             shell.run(screen)
         });
@@ -128,16 +125,8 @@ impl<'a> Shell<'a> {
     ) -> io::Result<Shell<'a>> {
         let kind = if demo.is_some() { Kind::DEMO } else { Kind::CLUSTER };
         let lines = Lines::open(kind.history_file)?;
-        Ok(Shell {
-            kind,
-            demo,
-            session,
-            global,
-            redis: Redis::default(),
-            background,
-            lines,
-            has_ended: false,
-        })
+        let redis = Redis::default();
+        Ok(Shell { kind, demo, session, global, redis, background, lines, has_ended: false })
     }
 
     /// Runs lines until `quit` or the end of input. A script for a real cluster exits as its first line that failed.
@@ -286,11 +275,8 @@ impl<'a> Shell<'a> {
                 return Ok(Exit::Ok);
             }
             (Some(("fault", fault)), Some(cluster)) => {
-                return self.fault(
-                    &Fault::from_arg_matches(fault).map_err(io::Error::other)?,
-                    cluster,
-                    screen,
-                );
+                let fault = Fault::from_arg_matches(fault).map_err(io::Error::other)?;
+                return self.fault(&fault, cluster, screen);
             }
             (Some(("load", load)), Some(cluster)) => {
                 let state = load.get_one::<String>("state").expect("the argument is required");

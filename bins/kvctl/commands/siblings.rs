@@ -61,12 +61,8 @@ pub async fn resolve(session: &Session, args: &Resolve) -> Result<Answer, Answer
         return Err(rejected("this keyspace has no siblings; name another one with -k, or use `kvctl put`"));
     }
     let Some(newest) = read.value.records().next() else {
-        return Err(data::got(
-            key,
-            &read.map(|values| values.newest),
-            &session.names,
-            micros(started.elapsed()),
-        ));
+        let absent = read.map(|values| values.newest);
+        return Err(data::got(key, &absent, &session.names, micros(started.elapsed())));
     };
     let options = session.options(&args.request, args.request.write_level())?.with_receipt();
     let options = match (args.ttl, newest.expiry.at_ms) {

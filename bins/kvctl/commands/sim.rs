@@ -65,31 +65,30 @@ impl Job {
         let shape = shape_of(args.shape)?;
         let own = plans.first().map_or(1, |(_, plan)| plan.seed);
         let from = args.seed.or(args.from).unwrap_or(own);
-        let to = from.checked_add(args.seeds.unwrap_or(1)).ok_or_else(|| {
-            Refusal::new(format!("there are no {} seeds from {from} on", args.seeds.unwrap_or(1)))
-                .try_this(format!("seeds below {}", u64::MAX))
+        let seeds = args.seeds.unwrap_or(1);
+        let to = from.checked_add(seeds).ok_or_else(|| {
+            let advice = format!("seeds below {}", u64::MAX);
+            Refusal::new(format!("there are no {seeds} seeds from {from} on"), advice)
         })?;
         let one = plans.len() < 2 && to - from == 1;
         if !one && (args.events.is_some() || args.history.is_some() || args.watch) {
-            return Err(Refusal::new("--watch, --events and --history need a single run")
-                .try_this("one --seed, and no scenario with a grid"));
+            let why = "--watch, --events and --history need a single run";
+            return Err(Refusal::new(why, "one --seed, and no scenario with a grid"));
         }
         if !args.watch && (args.page.open || args.page.port.is_some()) {
-            return Err(Refusal::new("--open and --port need --watch").try_this("the same with --watch"));
+            return Err(Refusal::new("--open and --port need --watch", "the same with --watch"));
         }
         Ok(Job { name: args.scenario.clone(), plans, seeds: from..to, shape, forced: args.shape.with })
     }
 
     /// The plans of all runs, with the names of their variants.
     fn plans(&self) -> impl Iterator<Item = (&str, Plan)> {
-        let random = self
-            .plans
-            .is_empty()
-            .then(|| self.seeds.clone().map(|seed| ("", draw(seed, self.shape, self.forced))));
+        let drawn_seeds = if self.plans.is_empty() { self.seeds.clone() } else { 0..0 };
+        let random = drawn_seeds.map(|seed| ("", draw(seed, self.shape, self.forced)));
         let variants = self.plans.iter().flat_map(|(name, plan)| {
             self.seeds.clone().map(|seed| (name.as_str(), Plan { seed, ..plan.clone() }))
         });
-        random.into_iter().flatten().chain(variants)
+        random.chain(variants)
     }
 
     fn runs(&self) -> u64 {
@@ -254,16 +253,14 @@ fn draw(seed: u64, shape: Shape, forced: Option<Forced>) -> Plan {
 
 fn shape_of(shape: SimShape) -> Result<Shape, Refusal> {
     if shape.nodes.is_some() && shape.with.is_some_and(|forced| !forced.allows_nodes()) {
-        return Err(Refusal::new("a plan with data centres draws its own nodes").try_this("without --nodes"));
+        return Err(Refusal::new("a plan with data centres draws its own nodes", "without --nodes"));
     }
     let run_ms = shape.until.unwrap_or(RUN_TIME_DEFAULT).as_millis();
-    match u64::try_from(run_ms) {
-        Ok(run_ms) if (1..=RUN_MS_MAX).contains(&run_ms) => {
-            Ok(Shape { run_ms, nodes: shape.nodes.map(|nodes| nodes as usize) })
-        }
-        _ => Err(Refusal::new(format!("--until is {run_ms} ms"))
-            .try_this(format!("1ms to {}h; more seeds find more than longer runs", RUN_MS_MAX / 3_600_000))),
-    }
+    let Some(run_ms) = u64::try_from(run_ms).ok().filter(|ms| (1..=RUN_MS_MAX).contains(ms)) else {
+        let advice = format!("1ms to {}h; more seeds find more than longer runs", RUN_MS_MAX / 3_600_000);
+        return Err(Refusal::new(format!("--until is {run_ms} ms"), advice));
+    };
+    Ok(Shape { run_ms, nodes: shape.nodes.map(|nodes| nodes as usize) })
 }
 
 /// The plan of a scenario or file. `shape` only applies to random plans.
@@ -274,13 +271,12 @@ fn find_scenario(name: &str, shape: SimShape, screen: &mut Screen<'_>) -> Result
         ("--with", shape.with.is_some()),
     ];
     if let Some((flag, _)) = given.into_iter().find(|(_, is_given)| *is_given) {
-        return Err(Refusal::new(format!("{flag} applies to random plans only, not to {name}")).try_this(
-            format!("without {flag}; or the plan in a file, with another `run_ms` or `cluster.nodes`"),
-        ));
+        let advice =
+            format!("without {flag}; or the plan in a file, with another `run_ms` or `cluster.nodes`");
+        return Err(Refusal::new(format!("{flag} applies to random plans only, not to {name}"), advice));
     }
     let wrong = |error: PlanInvalid| {
-        Refusal::new(format!("{name}: {error}"))
-            .try_this("docs/internals/simulation.md says what a plan may hold")
+        Refusal::new(format!("{name}: {error}"), "docs/internals/simulation.md says what a plan may hold")
     };
     let plan = match Scenario::named(name) {
         Some(scenario) => scenario.plan().map_err(wrong)?,
@@ -326,10 +322,9 @@ fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> Ended {
     let first = run_plan(&plan);
     let Some(about) = first.violations.first().map(|violation| violation.about) else {
         drop(into.map(|(path, _)| std::fs::remove_file(path)));
-        let nothing = Refusal::new(format!("{} has no violation, so there is nothing to shrink", args.what))
-            .state("it was run once, no file was written")
-            .try_this("a seed that `kvctl sim run --seeds COUNT` prints as VIOLATED");
-        return Err(nothing.into());
+        let why = format!("{} has no violation, so there is nothing to shrink", args.what);
+        let nothing = Refusal::new(why, "a seed that `kvctl sim run --seeds COUNT` prints as VIOLATED");
+        return Err(nothing.state("it was run once, no file was written").into());
     };
     // The violated invariant must stay the same, or the search could end at another bug.
     let (bar, mut runs) = (Bar::new(), 0_u64);
@@ -354,10 +349,9 @@ fn shrink_one(args: &SimShrink, screen: &mut Screen<'_>) -> Ended {
     let shown = match &mut into {
         Some((path, file)) => {
             if let Err(error) = file.write_all(text.as_bytes()) {
-                let lost = Refusal::new(format!("--into {}: {error}", path.display()))
-                    .state("the plan was reduced, but the file is incomplete")
-                    .try_this("a file on a disk with more free space");
-                return Err(lost.into());
+                let why = format!("--into {}: {error}", path.display());
+                let lost = Refusal::new(why, "a file on a disk with more free space");
+                return Err(lost.state("the plan was reduced, but the file is incomplete").into());
             }
             format!("the plan is in {0}; again: kvctl sim replay {0}\n", path.display())
         }

@@ -49,12 +49,8 @@ async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> End
         let answer = current(session, args, screen.terminal()).await;
         if let Some(terminal) = screen.terminal() {
             let now = time(wall_ms() / 1_000 * 1_000).replace(".000", "");
-            writeln!(
-                screen.out,
-                "{}{now}  every {}s, Ctrl-C ends",
-                terminal.clear(),
-                WATCH_INTERVAL.as_secs()
-            )?;
+            let seconds = WATCH_INTERVAL.as_secs();
+            writeln!(screen.out, "{}{now}  every {seconds}s, Ctrl-C ends", terminal.clear())?;
         }
         screen.show(&answer)?;
         tokio::time::sleep(WATCH_INTERVAL).await;
@@ -92,13 +88,9 @@ fn painted(text: &str, terminal: Terminal) -> String {
         ("WARN", WARNING),
     ];
     let paint = |line: &str| {
-        let marked = styles
-            .iter()
-            .find(|(mark, _)| line.starts_with(mark) || mark.starts_with(' ') && line.contains(mark));
-        marked.map_or_else(
-            || line.to_owned(),
-            |(mark, style)| line.replacen(mark, &terminal.paint(*style, mark), 1),
-        )
+        let has = |mark: &str| line.starts_with(mark) || mark.starts_with(' ') && line.contains(mark);
+        let Some((mark, style)) = styles.iter().find(|(mark, _)| has(mark)) else { return line.to_owned() };
+        line.replacen(mark, &terminal.paint(*style, mark), 1)
     };
     terminal.wrap(text, 6).lines().map(|line| paint(line) + "\n").collect()
 }
@@ -217,25 +209,22 @@ fn totals_text(cluster: &ClusterStatus) -> String {
 fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
     let nodes: Vec<Value> =
         cluster.lines().iter().map(|line| crate::commands::nodes::node_json(line)).collect();
-    let keyspaces = cluster
-        .coverage()
-        .iter()
-        .map(|covered| {
-            json!({
-                "name": covered.keyspace.name,
-                "n": covered.keyspace.n,
-                "read": covered.read.to_string(),
-                "write": covered.write.to_string(),
-                "partitions": PARTITIONS,
-                "partitions_lacking": covered.lacking,
-                "partitions_reduced": covered.reduced,
-                "also_lacking": covered.also_lacking,
-                "cache": cluster.cache(covered.keyspace),
-                "quotas": cluster.quotas(&covered.keyspace.name),
-                "runner": cluster.runner(covered.keyspace),
-            })
+    let coverage = cluster.coverage();
+    let keyspaces = coverage.iter().map(|covered| {
+        json!({
+            "name": covered.keyspace.name,
+            "n": covered.keyspace.n,
+            "read": covered.read.to_string(),
+            "write": covered.write.to_string(),
+            "partitions": PARTITIONS,
+            "partitions_lacking": covered.lacking,
+            "partitions_reduced": covered.reduced,
+            "also_lacking": covered.also_lacking,
+            "cache": cluster.cache(covered.keyspace),
+            "quotas": cluster.quotas(&covered.keyspace.name),
+            "runner": cluster.runner(covered.keyspace),
         })
-        .collect::<Vec<_>>();
+    });
     let rings: Vec<String> = cluster.rings().keys().map(|hash| format!("{hash:016x}")).collect();
     let mut fields = json!({
         "verb": "status",
@@ -245,7 +234,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
         "progress": cluster.progress(),
         "rings": rings,
         "nodes": nodes,
-        "keyspaces": keyspaces,
+        "keyspaces": keyspaces.collect::<Value>(),
         "tls": cluster.tls(),
         "last_backup_age_seconds": last_backup_age_seconds(cluster),
     });

@@ -25,11 +25,8 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
     let admin = AdminSession::new(session, "topology", &args.asked)?;
     let Some(verb) = &args.verb else {
         let report = admin.newest().await?;
-        return Ok(screen.show(&tables::topology(
-            &report,
-            &admin.obstacles(&report).await,
-            screen.terminal(),
-        ))?);
+        let obstacles = admin.obstacles(&report).await;
+        return Ok(screen.show(&tables::topology(&report, &obstacles, screen.terminal()))?);
     };
     if let TopologyVerb::Scale(args) = verb {
         return admin.scale(args, screen).await;

@@ -223,11 +223,8 @@ fn dump(dir: &Path, pick: &Pick, screen: &mut Screen<'_>) -> Ended {
 fn again(io: &Arc<dyn Io>, dir: &Path, next: Lsn, screen: &mut Screen<'_>) -> io::Result<Option<Replay>> {
     match records(io, dir, next) {
         Err(Error::Recycled { oldest, .. }) => {
-            writeln!(
-                screen.err,
-                "note: the log has recycled the records from {next} to {} meanwhile",
-                oldest.prev()
-            )?;
+            let last = oldest.prev();
+            writeln!(screen.err, "note: the log has recycled the records from {next} to {last} meanwhile")?;
             Ok(records(io, dir, oldest).ok().flatten())
         }
         replay => Ok(replay.ok().flatten()),

@@ -57,12 +57,8 @@ pub fn create_secret(path: &Path, secret: &str) -> Result<(), Answer> {
 /// The answer if a file can't be read or written.
 pub fn unusable(action: &str, path: &Path, error: &io::Error) -> Answer {
     let why = format!("can't {action} {}: {error}", path.display());
-    failed(
-        Exit::Files,
-        &why,
-        "this file is unchanged",
-        "check the path, its permissions and the disk, then again",
-    )
+    let advice = "check the path, its permissions and the disk, then again";
+    failed(Exit::Files, &why, "this file is unchanged", advice)
 }
 
 /// The answer for a request that is not carried out.

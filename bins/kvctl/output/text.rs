@@ -143,11 +143,8 @@ impl Names {
 
     /// A vector clock for people: `(n1, 2) (n3, 1)`.
     pub fn clock_text(&self, clock: &[(NodeId, u64)]) -> String {
-        self.clock(clock)
-            .iter()
-            .map(|(node, counter)| format!("({node}, {counter})"))
-            .collect::<Vec<_>>()
-            .join(" ")
+        let entries = self.clock(clock).into_iter().map(|(node, counter)| format!("({node}, {counter})"));
+        entries.collect::<Vec<_>>().join(" ")
     }
 
     /// A version for programs.

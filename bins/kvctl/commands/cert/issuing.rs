@@ -133,10 +133,8 @@ fn key_of(pair: &Pair) -> Result<KeyPair, Answer> {
                 refused(&why.to_string(), "correct the file; a node or client without one gets a new key")
             })?;
             KeyPair::try_from(&key).map_err(|_| {
-                refused(
-                    &format!("{} is not in PKCS#8 format", path.display()),
-                    "convert it with `openssl pkey`",
-                )
+                let why = format!("{} is not in PKCS#8 format", path.display());
+                refused(&why, "convert it with `openssl pkey`")
             })
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {

@@ -100,13 +100,8 @@ impl Cluster {
         let addresses = reserve(1)?;
         let node = addresses.to_toml().replace("id = \"n1\"", &format!("id = {name:?}"));
         let mut node = node.replace("data_dir = \"n1\"", &format!("data_dir = \"added-{name}\""));
-        node.extend(
-            session
-                .names
-                .datacenters
-                .get(&NodeId::of_name(name))
-                .map(|name| format!("datacenter = {name:?}\n")),
-        );
+        let datacenter = session.names.datacenters.get(&NodeId::of_name(name));
+        node.extend(datacenter.map(|name| format!("datacenter = {name:?}\n")));
         let text = format!("{CONFIG_START}seeds = {seeds:?}\njoin_timeout = \"10s\"\n{node}{CONFIG_END}");
         groups.push(Group::start(&self.file_of_added(name), &text, addresses)?);
         self.update_links(&groups);

@@ -136,11 +136,8 @@ impl NodeFault {
                 if !unstarted_members(cluster, session).contains(node) {
                     return Err(format!("no node {node:?}; for a new one, run `topology add {node}` first"));
                 }
-                return Ok((
-                    node,
-                    cluster.add(node, session).map_err(|error| format!("{error:#}"))?,
-                    Liveness::Up,
-                ));
+                let added = cluster.add(node, session).map_err(|error| format!("{error:#}"))?;
+                return Ok((node, added, Liveness::Up));
             }
             NodeFault::Restart { node } if cluster.fault(node)? != Some(FaultAction::Fail) => {
                 return Err(format!("{node} is running; `fault kill {node}` first"));

@@ -65,11 +65,8 @@ fn send_batches(args: &Import, limits: Limits, sender: &mpsc::Sender<Batch>) -> 
     let limit = per_second.map(RateLimit::new);
     let amount_max = per_second.map_or(u64::MAX, |amount| amount / BATCHES_PER_SECOND);
     let (part, mut events, mut bytes, mut began) = (Cell::new(None), Vec::new(), 0, Instant::now());
-    let send = |events| {
-        sender
-            .blocking_send(Batch { events, part: part.get() })
-            .map_err(|_| io::Error::other("the import has ended"))
-    };
+    let stopped = || io::Error::other("the import has ended");
+    let send = |events| sender.blocking_send(Batch { events, part: part.get() }).map_err(|_| stopped());
     let ended = read(args, limits, &part, &mut |line, event| {
         bytes += match &event {
             Event::Entry(entry) => entry.bytes(),

@@ -62,10 +62,8 @@ pub(super) fn run(args: &Install) -> Result<Answer, Abort> {
     let (_lock, stage) = this.stage().map_err(|error| unusable("write", &this.etc, &error))?;
     this.check_files(stage.path()).map_err(|why| {
         let why = why.to_string().replace(&format!("{}/", stage.path().display()), "");
-        refused(
-            &format!("the node would not start: {why}"),
-            "correct the directory, and make the bundle again",
-        )
+        let advice = "correct the directory, and make the bundle again";
+        refused(&format!("the node would not start: {why}"), advice)
     })?;
     let unused = this.check_data(stage.path(), old.as_ref(), &new)?;
     this.check_address(&new)?;
@@ -109,12 +107,8 @@ pub(super) fn run(args: &Install) -> Result<Answer, Abort> {
     let text = format!("{report}installed {node} of the cluster {cluster}; the service was {service}\n");
     // Released scripts know only one value for a new process.
     let service = if service == "started" { "restarted" } else { service };
-    Ok(Answer::new(
-        Exit::Ok,
-        text,
-        json!({ "verb": "setup install", "node": node, "cluster": cluster, "service": service }),
-    )
-    .with_note(note + &warning))
+    let fields = json!({ "verb": "setup install", "node": node, "cluster": cluster, "service": service });
+    Ok(Answer::new(Exit::Ok, text, fields).with_note(note + &warning))
 }
 
 /// Refuses a restore that other nodes would or may undo, unless that is meant. Then it returns a warning.
@@ -132,22 +126,17 @@ fn check_restore(peers: &Peers<'_>, args: &Install) -> Result<String, Answer> {
         let (silent, causes) = (silent.join(","), causes.join("; "));
         let advice =
             format!("stop {silent}, and repeat this; if their data can never come back, add --gone {silent}");
-        Err(refused(
-            &format!("no answer from {silent}, whose data would undo the restore: {causes}"),
-            &advice,
-        ))
+        let why = format!("no answer from {silent}, whose data would undo the restore: {causes}");
+        Err(refused(&why, &advice))
     } else {
         Ok(String::new())
     }
 }
 
 fn failed(why: &io::Error) -> Answer {
-    Problem::new(
-        Exit::Files,
-        why.to_string(),
-        "see `journalctl -u quorate`, and then install the bundle again",
-    )
-    .answer("setup install", "some files may be new, and the service may be stopped; no data was deleted")
+    let advice = "see `journalctl -u quorate`, and then install the bundle again";
+    Problem::new(Exit::Files, why.to_string(), advice)
+        .answer("setup install", "some files may be new, and the service may be stopped; no data was deleted")
 }
 
 impl<'a> Installation<'a> {
@@ -168,10 +157,8 @@ impl<'a> Installation<'a> {
         let file = root.join(SERVICE_ENV);
         let old = if file.exists() { read_text(&file)? } else { String::new() };
         if variables(&old).iter().any(|(name, _)| name == "KV_CONFIG") {
-            return Err(refused(
-                &format!("{} sets KV_CONFIG, which hides the bundle", file.display()),
-                "remove that line",
-            ));
+            let why = format!("{} sets KV_CONFIG, which hides the bundle", file.display());
+            return Err(refused(&why, "remove that line"));
         }
         let kept = old.lines().filter(|line| !line.starts_with("KV_NODE=")).flat_map(|line| [line, "\n"]);
         let env = kept.chain(["KV_NODE=", &bundle.node, "\n"]).collect();
@@ -205,11 +192,8 @@ impl<'a> Installation<'a> {
     /// Replaces a file in one step. The service can read it, and other users only what they need to connect.
     fn write(&self, path: &Path, text: &str) -> io::Result<()> {
         let (dir, temporary) = (path.parent().unwrap_or(&self.root), path.with_added_extension("new"));
-        let mode = if path.ends_with(CONFIG) || path.ends_with(CA) || path.ends_with("setup.conf") {
-            0o644
-        } else {
-            0o640
-        };
+        let is_public = [CONFIG, CA, "setup.conf"].iter().any(|name| path.ends_with(name));
+        let mode = if is_public { 0o644 } else { 0o640 };
         let written = || {
             fs::create_dir_all(dir)?;
             let _ = fs::remove_file(&temporary);
@@ -227,11 +211,8 @@ impl<'a> Installation<'a> {
     fn check_files(&self, stage: &Path) -> io::Result<()> {
         // Some systems name the running program by a link, beside which there may be no `replica`.
         let mut replica = Command::new(std::env::current_exe()?.canonicalize()?.with_file_name("replica"));
-        replica
-            .args(["--check-config", "--config"])
-            .arg(stage.join(CONFIG))
-            .env_clear()
-            .envs(variables(&self.env));
+        replica.args(["--check-config", "--config"]).arg(stage.join(CONFIG));
+        replica.env_clear().envs(variables(&self.env));
         if let Some((user, group)) = self.owner {
             replica.uid(user).gid(group);
         }
@@ -262,10 +243,8 @@ impl<'a> Installation<'a> {
         let [report, note] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         if output.status.success() {
             // Its next step is to start the node, which this command does. `check_restore` has looked at the other nodes.
-            return Ok((
-                report.into_owned(),
-                note.split_inclusive('\n').filter(|line| !line.starts_with("next:")).collect(),
-            ));
+            let note = note.split_inclusive('\n').filter(|line| !line.starts_with("next:"));
+            return Ok((report.into_owned(), note.collect()));
         }
         let advice = "correct that and repeat the command; a node that joined after the backup needs a bundle without --restore";
         let mut answer = Problem::new(Exit::Files, "the restore has failed", advice)
@@ -288,13 +267,11 @@ impl<'a> Installation<'a> {
         // Two clusters may have one name. At each step of a change of the CA, the old and the new file share a certificate.
         let has_other_ca = !installed.is_empty() && !installed.iter().any(|ca| bundled.contains(ca));
         let entries = self.root.join(STATE).read_dir().into_iter().flatten().flatten();
-        let found = entries
-            .filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'))
-            .map(|entry| entry.path());
+        let visible = entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
         let configured =
             old.into_iter().chain([new]).flat_map(|config| &config.nodes).map(|node| node.data_dir.clone());
         let mut unused = None;
-        for dir in found.chain(configured).filter(|dir| dir.is_dir()) {
+        for dir in visible.map(|entry| entry.path()).chain(configured).filter(|dir| dir.is_dir()) {
             let advice = format!(
                 "this machine's own bundle; or stop the service and move {} elsewhere",
                 dir.display()
@@ -328,10 +305,8 @@ impl<'a> Installation<'a> {
             return Ok(());
         }
         let Some(other) = config.nodes.iter().find(|node| is_here(node)) else { return Ok(()) };
-        Err(refused(
-            &format!("this machine is {}, but the bundle is for {id}", other.id),
-            "this machine's own bundle",
-        ))
+        let why = format!("this machine is {}, but the bundle is for {id}", other.id);
+        Err(refused(&why, "this machine's own bundle"))
     }
 
     /// Stops the package's own node. Its directory is kept, because a client may have written to it since the check.
@@ -394,11 +369,10 @@ impl<'a> Installation<'a> {
 fn succeed(command: &mut Command) -> io::Result<()> {
     let why = match command.output() {
         Ok(output) if output.status.success() => return Ok(()),
-        Ok(output) => String::from_utf8_lossy(&output.stderr)
-            .lines()
-            .next()
-            .unwrap_or("it failed")
-            .replace("error: ", ""),
+        Ok(output) => {
+            let text = String::from_utf8_lossy(&output.stderr);
+            text.lines().next().unwrap_or("it failed").replace("error: ", "")
+        }
         Err(error) => error.to_string(),
     };
     Err(io::Error::other(format!("{}: {why}", command.get_program().display())))

@@ -71,18 +71,12 @@ pub(super) fn change_cluster(
         let request = RequestInfo::of("setup");
         let view = session.call(request, session.client.topology(&Options::default())).await?.value.topology;
         if view.lineage.is_empty() {
-            return Err(Abort::from(refused(
-                "the cluster is not founded yet",
-                "install all its first machines",
-            )));
+            let unfounded = refused("the cluster is not founded yet", "install all its first machines");
+            return Err(Abort::from(unfounded));
         }
         let Some(verb) = choose(&view.members)? else { return Ok(Exit::Ok) };
-        topology::topology(
-            &session,
-            &Topology { verb: Some(verb), asked: AskedNode::default() },
-            &mut captured,
-        )
-        .await
+        let args = Topology { verb: Some(verb), asked: AskedNode::default() };
+        topology::topology(&session, &args, &mut captured).await
     }))?;
     if exit != Exit::Ok {
         let problem = Problem::new(exit, "the change of the members is not complete", "repeat this command");
@@ -94,9 +88,8 @@ pub(super) fn change_cluster(
 /// Makes `text` the configuration in `dir`. Deletes the certificate of a node that is `gone`, or `cert renew` would renew it.
 pub(super) fn save(dir: &Path, text: &str, gone: Option<&str>) -> Result<(), Answer> {
     write_targets(dir, &Config::parse(text, dir)?)?;
-    for file in
-        gone.into_iter().flat_map(certificate_files).map(|name| dir.join(name)).filter(|file| file.exists())
-    {
+    let certificates = gone.into_iter().flat_map(certificate_files).map(|name| dir.join(name));
+    for file in certificates.filter(|file| file.exists()) {
         std::fs::remove_file(&file).map_err(|error| files::unusable("delete", &file, &error))?;
     }
     files::replace(&dir.join(CONFIG), text, Readers::Owner)

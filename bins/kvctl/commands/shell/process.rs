@@ -16,10 +16,9 @@ use crate::commands::import::redis::{PASSWORD_VARIABLE, Url};
 
 /// Whether `line` needs another connection than that of the shell.
 pub fn has_own_connection(line: &CommandLine) -> bool {
-    names_cluster(line)
-        || ["local_datacenter", "ca", "client_cert", "client_key", "user", "secret_file", "password_file"]
-            .iter()
-            .any(|id| line.has(id))
+    let flags =
+        ["local_datacenter", "ca", "client_cert", "client_key", "user", "secret_file", "password_file"];
+    names_cluster(line) || flags.iter().any(|id| line.has(id))
 }
 
 /// Whether `line` is meant for a cluster that it names itself.
@@ -44,10 +43,8 @@ pub fn command(line: &CommandLine, shell: &Global) -> Command {
         line.matches.subcommand_matches("import").and_then(|import| import.get_one::<PathBuf>("source"));
     for word in &line.words[1..] {
         // All users of the machine see the arguments of a process, but not its variables.
-        match source
-            .filter(|source| source.as_os_str() == word)
-            .and_then(|url| Url::of(url)?.split_password())
-        {
+        let url = source.filter(|source| source.as_os_str() == word);
+        match url.and_then(|url| Url::of(url)?.split_password()) {
             Some((url, password)) => kvctl.arg(url).env(PASSWORD_VARIABLE, OsString::from_vec(password)),
             None => kvctl.arg(word),
         };

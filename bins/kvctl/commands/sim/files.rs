@@ -22,8 +22,8 @@ pub fn create<'a, const N: usize>(flags: [(&str, Option<&'a Path>); N]) -> Resul
     let mut made = Vec::new();
     for (flag, path) in &wanted {
         if let Some((other, _)) = wanted.iter().find(|(other, same)| other != flag && same == path) {
-            return Err(Refusal::new(format!("{other} and {flag} name the same file, {}", path.display()))
-                .try_this("two different files"));
+            let why = format!("{other} and {flag} name the same file, {}", path.display());
+            return Err(Refusal::new(why, "two different files"));
         }
     }
     for (at, (flag, path)) in wanted.iter().enumerate() {
@@ -44,15 +44,15 @@ fn create_error(flag: &str, path: &Path, error: &io::Error) -> Refusal {
         io::ErrorKind::NotFound => "an existing directory",
         _ => "a directory that you may write to",
     };
-    Refusal::new(format!("{flag} {}: {error}", path.display())).try_this(advice)
+    Refusal::new(format!("{flag} {}: {error}", path.display()), advice)
 }
 
 /// The text of the plan in a file.
 pub fn plan_text(name: &str) -> Result<String, Refusal> {
     let unread = |why: &dyn std::fmt::Display| {
-        Refusal::new(format!("{name} is no scenario, and can't be read as a file: {why}")).try_this(
-            "`kvctl sim list` shows the scenarios; docs/internals/simulation.md describes plan files",
-        )
+        let advice =
+            "`kvctl sim list` shows the scenarios; docs/internals/simulation.md describes plan files";
+        Refusal::new(format!("{name} is no scenario, and can't be read as a file: {why}"), advice)
     };
     let bytes = PLAN_LIMIT.read_file(name).map_err(|error| unread(&error))?;
     toml_text(&bytes).map_err(|error| unread(&error))

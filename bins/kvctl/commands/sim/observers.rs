@@ -72,9 +72,7 @@ impl<'a> Observers<'a> {
     /// If a line could not be printed.
     pub fn finish(self, report: &Report) -> io::Result<Vec<IncompleteFile>> {
         let events = self.events.map(|(path, events)| ("--events", path, events.finish(report)));
-        let history = self
-            .history
-            .map(|(path, history)| ("--history", path, history.and_then(|mut history| history.flush())));
+        let history = self.history.map(|(path, to)| ("--history", path, to.and_then(|mut to| to.flush())));
         let incomplete = |(flag, path, ended): (&'static str, &Path, io::Result<()>)| {
             ended.err().map(|error| IncompleteFile { flag, file: path.display().to_string(), error })
         };

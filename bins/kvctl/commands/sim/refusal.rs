@@ -15,20 +15,14 @@ pub struct Refusal {
 
 impl Refusal {
     /// An error after which nothing was run.
-    pub fn new(why: impl Into<String>) -> Refusal {
-        Refusal { why: why.into(), state: "nothing was run", advice: "`kvctl sim --help`".to_owned() }
+    pub fn new(why: impl Into<String>, advice: impl Into<String>) -> Refusal {
+        Refusal { why: why.into(), state: "nothing was run", advice: advice.into() }
     }
 
     /// Sets another state.
     #[must_use]
     pub fn state(self, state: &'static str) -> Refusal {
         Refusal { state, ..self }
-    }
-
-    /// Sets what to try.
-    #[must_use]
-    pub fn try_this(self, advice: impl Into<String>) -> Refusal {
-        Refusal { advice: advice.into(), ..self }
     }
 }
 

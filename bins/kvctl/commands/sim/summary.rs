@@ -98,9 +98,10 @@ fn write_missed(missed: &[&str], text: &mut String) {
 }
 
 fn write_ending(total: &Sweep, again: Option<String>, text: &mut String) {
+    let runs = counted(total.runs, "run");
     let what = match total.ending() {
         Ending::Well => {
-            let _ = writeln!(text, "ok: every promise was kept in {}", counted(total.runs, "run"));
+            let _ = writeln!(text, "ok: every promise was kept in {runs}");
             return;
         }
         Ending::Undecided => "undecided: no violation, but not everything could be decided",
@@ -112,14 +113,7 @@ fn write_ending(total: &Sweep, again: Option<String>, text: &mut String) {
     };
     let seeds = if total.bad.is_empty() { &total.undecided } else { &total.bad };
     let first: Vec<String> = seeds.iter().take(20).map(u64::to_string).collect();
-    let _ = writeln!(
-        text,
-        "{what} in {} of {}: seeds {}",
-        seeds.len(),
-        counted(total.runs, "run"),
-        first.join(", ")
-    );
-    let _ = writeln!(text, "again: {again}");
+    let _ = writeln!(text, "{what} in {} of {runs}: seeds {}\nagain: {again}", seeds.len(), first.join(", "));
 }
 
 fn write_totals(total: &Sweep, text: &mut String) {
@@ -142,11 +136,8 @@ fn write_totals(total: &Sweep, text: &mut String) {
 }
 
 fn write_tally(name: &str, tally: &BTreeMap<&'static str, u64>, text: &mut String) {
-    let entries: Vec<String> = tally
-        .iter()
-        .filter(|(_, count)| **count > 0)
-        .map(|(name, count)| format!("{name} {count}"))
-        .collect();
+    let happened = tally.iter().filter(|(_, count)| **count > 0);
+    let entries: Vec<String> = happened.map(|(name, count)| format!("{name} {count}")).collect();
     write_list(name, &entries, text);
 }
 
@@ -179,11 +170,8 @@ fn fields(results: &Results, total: &Sweep, hash: Option<&str>, name: Option<&st
         }
         undecided.extend(report.undecided.iter().map(|what| json!({ "seed": report.seed, "what": what })));
     }
-    let reads: BTreeMap<&String, Value> = total
-        .reads
-        .iter()
-        .map(|(level, (answered, stale))| (level, json!({ "answered": answered, "stale": stale })))
-        .collect();
+    let of_level = |&(answered, stale): &(u64, u64)| json!({ "answered": answered, "stale": stale });
+    let reads: BTreeMap<_, _> = total.reads.iter().map(|(level, reads)| (level, of_level(reads))).collect();
     let of_rule =
         |share: &Share| (share.rule, json!({ "judged": share.judged, "not_judged": share.excused }));
     let rules: BTreeMap<&str, Value> = total.shares().iter().map(of_rule).collect();

@@ -43,9 +43,8 @@ impl Present {
                 None => entry.values,
             };
             values.into_iter().try_for_each(|value| {
-                sender
-                    .blocking_send((keyspace.to_owned(), Entry::new(entry.key.clone(), [value])))
-                    .map_err(drop)
+                let entry = Entry::new(entry.key.clone(), [value]);
+                sender.blocking_send((keyspace.to_owned(), entry)).map_err(drop)
             })
         });
         let missing = dumped.map_err(failed)?.ok().and_then(|report| report.missing.into_iter().next());

@@ -29,11 +29,8 @@ pub fn create(links: &[Arc<Link>], pause: Option<&Pause>, name: &str) -> Result<
         };
         problem.answer(verb, &state)
     })?;
-    let line = format!(
-        "ok  created on {} in {}, 0 B copied\n",
-        counted(rows.len() as u64, "node"),
-        elapsed(micros(started.elapsed()))
-    );
+    let took = elapsed(micros(started.elapsed()));
+    let line = format!("ok  created on {} in {took}, 0 B copied\n", counted(rows.len() as u64, "node"));
     let lacks = |link: &Arc<Link>| {
         let lost = counted(link.lost_values().filter(|lost| *lost > 0)?, "lost value");
         Some(format!("kvctl: the snapshot of {} lacks {lost}; see `kvctl lost list`\n", link.node))
@@ -46,11 +43,8 @@ pub fn create(links: &[Arc<Link>], pause: Option<&Pause>, name: &str) -> Result<
 pub fn list(links: &[Arc<Link>]) -> Answer {
     let (rows, problem) = snapshot::list(links);
     let line = if rows.is_empty() && problem.is_none() { "no snapshots\n" } else { "" };
-    with_problem(
-        render("snapshot list", &rows, "listed", line),
-        problem,
-        "the snapshots of these nodes are not shown",
-    )
+    let listed = render("snapshot list", &rows, "listed", line);
+    with_problem(listed, problem, "the snapshots of these nodes are not shown")
 }
 
 /// Has each node check its snapshot `name`.

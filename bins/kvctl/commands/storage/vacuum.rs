@@ -19,11 +19,8 @@ pub fn vacuum(links: &[Arc<Link>], args: &Vacuum, screen: &mut Screen<'_>) -> st
     let started = Instant::now();
     let kept = Deleted::list(links).0.into_iter().filter(|one| one.kept_until_ms.is_ok());
     if let deletions @ 1.. = kept.count() as u64 {
-        writeln!(
-            screen.err,
-            "kvctl: this also erases what `kvctl undelete` keeps of {}",
-            counted(deletions, "deletion")
-        )?;
+        let deletions = counted(deletions, "deletion");
+        writeln!(screen.err, "kvctl: this also erases what `kvctl undelete` keeps of {deletions}")?;
     }
     let delay_ms = if args.now { None } else { vacuum::delay_ms(links) };
     if let Some(delay_ms) = delay_ms {

@@ -175,12 +175,8 @@ impl Sample {
                 bound(node.hints_partial).to_owned() + &short(node.hints),
                 cell(node.since_ms, |ms| bound(node.since_partial).to_owned() + &age(ms)),
             ];
-            table.row(
-                [node.state.code(node.membership), node.id.clone()]
-                    .into_iter()
-                    .chain(rate_cells(rates))
-                    .chain(rest),
-            );
+            let first = [node.state.code(node.membership), node.id.clone()];
+            table.row(first.into_iter().chain(rate_cells(rates)).chain(rest));
         }
         table.insert_column(2, "DC", nodes.iter().map(|(node, _)| node.datacenter.as_deref()));
         let text = table.fitted(Some(terminal), &OPTIONAL_COLUMNS);

@@ -108,11 +108,8 @@ impl<'a> AdminSession<'a> {
         let (started, mut next_note, mut bar) = (Instant::now(), NOTE_DELAY, Bar::new());
         let missing = |one: &ClusterReport| -> Vec<String> {
             let is_member = |name: &String| one.topology.members.iter().any(|member| member.name == *name);
-            joining
-                .iter()
-                .filter(|name| !is_member(name))
-                .map(|name| format!("{name} has not joined yet"))
-                .collect()
+            let awaited = joining.iter().filter(|name| !is_member(name));
+            awaited.map(|name| format!("{name} has not joined yet")).collect()
         };
         let obstacles = async |one: &ClusterReport| [missing(one), self.obstacles(one).await].concat();
         let is_done = |one: &ClusterReport| {
@@ -163,12 +160,8 @@ fn waited(exit: Exit, text: String, report: &ClusterReport, took: Duration) -> A
 
 fn settled(report: &ClusterReport, took: Duration) -> Answer {
     let (epoch, members) = (report.topology.epoch, counted(report.topology.members.len() as u64, "member"));
-    waited(
-        Exit::Ok,
-        format!("settled after {}: epoch {epoch}, {members}\n", elapsed(micros(took))),
-        report,
-        took,
-    )
+    let text = format!("settled after {}: epoch {epoch}, {members}\n", elapsed(micros(took)));
+    waited(Exit::Ok, text, report, took)
 }
 
 fn unsettled(report: &ClusterReport, obstacles: &[String], took: Duration) -> Answer {

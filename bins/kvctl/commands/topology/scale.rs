@@ -95,10 +95,7 @@ impl Scale {
         let kept = members.iter().filter(|member| member.state != MemberState::Lost);
         let mut numbers: Vec<u16> = kept.filter_map(|member| self.number_of(member)).collect();
         numbers.sort_unstable();
-        numbers
-            .into_iter()
-            .filter(|number| *number >= self.count)
-            .map(|number| self.name_of(number))
-            .collect()
+        let surplus = numbers.into_iter().filter(|number| *number >= self.count);
+        surplus.map(|number| self.name_of(number)).collect()
     }
 }

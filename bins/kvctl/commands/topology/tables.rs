@@ -52,12 +52,8 @@ pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: O
     }
     let mut text = terminal.map_or(head.clone(), |terminal| terminal.wrap(&head, 6));
     text.push_str(&table.fitted(terminal, &["CAPACITY", "ZONE", "ADDRESS"]));
-    text.extend(
-        topology
-            .history
-            .last()
-            .map(|last| format!("last change: {} (epoch {})\n", last.description, last.epoch)),
-    );
+    let last = topology.history.last();
+    text.extend(last.map(|last| format!("last change: {} (epoch {})\n", last.description, last.epoch)));
     text.extend(
         topology.undo.as_ref().map(|(change, _)| format!("`kvctl topology undo` takes back: {change}\n")),
     );

@@ -41,10 +41,8 @@ impl UsersFile {
         let text = toml_text(&bytes).map_err(|why| invalid(&path, why.to_string()))?;
         // The error of `Users` quotes no line of the file.
         let syntax = |_| {
-            invalid(
-                &path,
-                Users::parse(&text).err().map_or_else(|| "not TOML".to_owned(), |why| why.to_string()),
-            )
+            let why = Users::parse(&text).err().map_or_else(|| "not TOML".to_owned(), |why| why.to_string());
+            invalid(&path, why)
         };
         Ok(UsersFile { document: text.parse().map_err(syntax)?, path, is_in_use })
     }

@@ -55,12 +55,8 @@ fn node_text(record: &Record<'_>, names: &Names) -> String {
         }
         Ok(LogEntry::Vote { keyspace, key, vote, record: None }) => {
             let promise = names.version(KeyVote(vote).promise());
-            format!(
-                "promise  {}{}  {promise}  keyspace {}",
-                quoted_key(key),
-                remark(key),
-                names.keyspace(keyspace)
-            )
+            let keyspace = names.keyspace(keyspace);
+            format!("promise  {}{}  {promise}  keyspace {keyspace}", quoted_key(key), remark(key))
         }
         Ok(LogEntry::ClockCeiling(ceiling)) => format!("clock  ceiling {}", time(ceiling.wall_ms())),
         Ok(LogEntry::Seal(mark)) => format!("seal  {}", mark_text(mark, names)),
@@ -97,11 +93,8 @@ fn write_text(keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>, names: &N
 
 fn mark_text(mark: PartitionMark, names: &Names) -> String {
     let PartitionMark { keyspace, partition, through } = mark;
-    format!(
-        "partition {partition}  keyspace {}  through {}",
-        names.keyspace(keyspace),
-        time(through.wall_ms())
-    )
+    let through = time(through.wall_ms());
+    format!("partition {partition}  keyspace {}  through {through}", names.keyspace(keyspace))
 }
 
 fn json(record: &Record<'_>, payloads: Payloads) -> Value {
