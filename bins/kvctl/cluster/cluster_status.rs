@@ -59,10 +59,9 @@ pub async fn evictions(session: &Session, before: &ClusterStatus, keyspaces: &[S
     let has_evicted = |name: &&String| {
         let id = KeyspaceId::of_name(name);
         let count = |status: &NodeStatus| status.keyspace(id).and_then(|it| it.evicted_keys).unwrap_or(0);
-        let has_grown = |old: &NodeStatus| {
-            after.statuses.iter().flatten().any(|new| new.node == old.node && count(new) > count(old))
-        };
-        before.statuses.iter().flatten().any(has_grown)
+        let has_grown =
+            |old: &NodeStatus| after.answering().any(|new| new.node == old.node && count(new) > count(old));
+        before.answering().any(has_grown)
     };
     let message =
         |name| format!("keyspace {name} has evicted keys meanwhile; raise its size, and repeat the command");
@@ -92,11 +91,7 @@ pub async fn refresh(session: &Session, last: &ClusterStatus) -> Result<ClusterS
 async fn newest_placement(session: &Session, last: &ClusterStatus) -> ClusterStatus {
     let mut cluster = last.clone();
     let peers_up = |status: &NodeStatus| status.peers.iter().filter(|peer| peer.alive).count();
-    let newest = last
-        .statuses
-        .iter()
-        .flatten()
-        .max_by_key(|status| (Figure::TopologyEpoch.of(status), peers_up(status)));
+    let newest = last.answering().max_by_key(|status| (Figure::TopologyEpoch.of(status), peers_up(status)));
     let options = Options::default().deadline(NODE_TIMEOUT).excluding_connection_time().without_retries();
     let options = newest.map(|status| status.node).into_iter().fold(options, Options::coordinator);
     let Ok(reply) = session.client.datacenters(&options).await else { return cluster };

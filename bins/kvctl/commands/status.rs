@@ -142,7 +142,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
 
 /// A node that was skipped or has joined since does not know of the last backup.
 fn last_backup_age_seconds(cluster: &ClusterStatus) -> Option<u64> {
-    cluster.statuses.iter().flatten().filter_map(|status| Figure::LastBackupAgeSeconds.of(status)).min()
+    cluster.figures(Figure::LastBackupAgeSeconds).min()
 }
 
 fn rings_text(cluster: &ClusterStatus) -> String {
@@ -188,15 +188,14 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
 }
 
 fn totals_text(cluster: &ClusterStatus) -> String {
-    let statuses = || cluster.statuses.iter().flatten();
-    let copies: u64 = statuses().map(NodeStatus::visible_keys).sum();
-    let hints: u64 = statuses().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
+    let copies: u64 = cluster.answering().map(NodeStatus::visible_keys).sum();
+    let hints: u64 = cluster.answering().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
     let least = quorate_status::text::bound(cluster.silent() > 0);
-    let clients = match statuses().filter_map(|status| Figure::RespConnections.of(status)).sum() {
+    let clients = match cluster.figures(Figure::RespConnections).sum() {
         0 => String::new(),
         clients => format!(", {least}{}", counted(clients, "Redis client")),
     };
-    let slowest = statuses().map(|status| status.wal.sync_us).max().unwrap_or(0);
+    let slowest = cluster.answering().map(|status| status.wal.sync_us).max().unwrap_or(0);
     format!(
         "      {least}{} {} of keys, {least}{} pending, slowest log sync {}{clients}",
         count(copies),

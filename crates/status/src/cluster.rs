@@ -112,11 +112,9 @@ impl ClusterStatus {
             }
         }
         let nodes = self.view.nodes.iter().zip(&self.statuses);
-        let mut lines: Vec<_> = nodes
-            .map(|(node, status)| {
-                self.line(node, status.as_ref(), seen.remove(&node.node).unwrap_or_default())
-            })
-            .collect();
+        let mut seen_of = |node: &RingNode| seen.remove(&node.node).unwrap_or_default();
+        let mut lines: Vec<_> =
+            nodes.map(|(node, status)| self.line(node, status.as_ref(), seen_of(node))).collect();
         lines.sort_by_key(|line| (line.datacenter, &line.node.name));
         lines
     }
@@ -155,7 +153,7 @@ impl ClusterStatus {
             None if seen.iter().all(|peer| !peer.alive) => NodeHealth::Down,
             _ => NodeHealth::Suspect,
         };
-        let hints = self.statuses.iter().flatten().flat_map(|status| &status.hints);
+        let hints = self.answering().flat_map(|status| &status.hints);
         let hints = hints.filter(|hint| hint.target == node.node).map(|hint| hint.durable).sum();
         let fault = self.faults.get(&node.name).copied();
         let has_some_links = status.is_some() && isolated.is_none() && seen.iter().any(|peer| peer.alive);
@@ -189,25 +187,35 @@ impl ClusterStatus {
         self.connected().flat_map(|from| from.peers.iter().map(move |to| (from, to))).filter(is_cut).collect()
     }
 
+    /// The status of each node that answered.
+    pub fn answering(&self) -> impl Iterator<Item = &NodeStatus> + Clone {
+        self.statuses.iter().flatten()
+    }
+
+    /// The value of a figure on each node that reports it.
+    pub fn figures(&self, figure: Figure) -> impl Iterator<Item = u64> {
+        self.answering().filter_map(move |status| figure.of(status))
+    }
+
     /// The nodes whose reports about others count. An isolated node sees all others down, which says nothing about them.
     pub(crate) fn connected(&self) -> impl Iterator<Item = &NodeStatus> {
-        self.statuses.iter().flatten().filter(|status| !self.is_isolated(status))
+        self.answering().filter(|status| !self.is_isolated(status))
     }
 
     /// What each node that answered reports of the keyspace `id`.
     pub fn reports_of(&self, id: KeyspaceId) -> impl Iterator<Item = &KeyspaceStatus> {
-        self.statuses.iter().flatten().filter_map(move |status| status.keyspace(id))
+        self.answering().filter_map(move |status| status.keyspace(id))
     }
 
     /// The conditions of each node that answered.
     pub(crate) fn conditions(&self) -> impl Iterator<Item = &Conditions> {
-        self.statuses.iter().flatten().map(|status| &status.conditions)
+        self.answering().map(|status| &status.conditions)
     }
 
     /// Whether a node reaches no peer, while other nodes reach each other.
     fn is_isolated(&self, status: &NodeStatus) -> bool {
         let has_peer = |one: &NodeStatus| one.peers.iter().any(|peer| peer.alive && peer.node != status.node);
-        !has_peer(status) && self.statuses.iter().flatten().any(has_peer)
+        !has_peer(status) && self.answering().any(has_peer)
     }
 
     /// The largest number of replicas of a keyspace.
@@ -230,7 +238,7 @@ impl ClusterStatus {
         let is_set = |status: &&NodeStatus| {
             [Figure::StartedEmpty, Figure::WasBehind].iter().all(|figure| figure.of(status) > Some(0))
         };
-        let empty = self.statuses.iter().flatten().filter(is_set);
+        let empty = self.answering().filter(is_set);
         let mut empty: Vec<_> = empty.map(|status| (&*status.name, status.uptime_ms)).collect();
         empty.sort_unstable();
         empty
@@ -239,7 +247,7 @@ impl ClusterStatus {
     /// The nodes that recover from the loss of their disks, with the number of incomplete partitions and the seconds left, if
     /// known.
     pub fn behind(&self) -> Vec<(&str, u64, Option<u64>)> {
-        let behind = self.statuses.iter().flatten().map(|status| {
+        let behind = self.answering().map(|status| {
             let partitions = Figure::PartitionsBehind.of(status).unwrap_or_default();
             (&*status.name, partitions, Figure::CatchUpSecondsLeft.of(status))
         });
@@ -251,7 +259,7 @@ impl ClusterStatus {
     /// The hashes of the nodes' rings, and how many nodes have each.
     pub fn rings(&self) -> BTreeMap<u64, usize> {
         let mut rings = BTreeMap::new();
-        for status in self.statuses.iter().flatten() {
+        for status in self.answering() {
             *rings.entry(status.ring_hash).or_default() += 1;
         }
         rings

@@ -79,7 +79,7 @@ impl ClusterStatus {
         let topology = self.topology.clone().or_else(of_ring)?;
         let mut network = Network::of(&topology, |node| serves(node) || has_links(node));
         let is_behind = |status: &&NodeStatus| Figure::PartitionsBehind.of(status) > Some(0);
-        network.behind = self.statuses.iter().flatten().filter(is_behind).map(|it| it.node).collect();
+        network.behind = self.answering().filter(is_behind).map(|it| it.node).collect();
         let (up, cuts) = (&network.up, &mut network.cuts);
         for status in connected.iter().filter(|status| up.contains(&status.node)) {
             // A request needs both directions of a link.

@@ -45,7 +45,7 @@ impl ClusterStatus {
         let lines = self.lines();
         let summary = |datacenter: &Datacenter| {
             let members = lines.iter().filter(|line| line.datacenter == Some(&datacenter.name));
-            let lags = self.statuses.iter().flatten().map(|status| &status.replication_lag_ms);
+            let lags = self.answering().map(|status| &status.replication_lag_ms);
             DatacenterSummary {
                 name: datacenter.name.clone(),
                 nodes: members.clone().count(),

@@ -27,7 +27,7 @@ struct Snapshot<'a> {
 impl ClusterStatus {
     /// The member `details` of `/api/v1/view`.
     pub fn details(&self) -> Value {
-        let nodes = self.statuses.iter().flatten().map(node);
+        let nodes = self.answering().map(node);
         let history = self.topology.iter().flat_map(|topology| &topology.view().history);
         json!({
             "findings": self.findings(),
@@ -56,7 +56,7 @@ fn node(status: &NodeStatus) -> Value {
 /// Keys and bytes count each key once. If nodes are missing, they are extrapolated from the partitions of the others.
 fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
     let mut totals: BTreeMap<KeyspaceId, [u64; 3]> = BTreeMap::new();
-    for keyspace in cluster.statuses.iter().flatten().flat_map(|status| &status.keyspaces) {
+    for keyspace in cluster.answering().flat_map(|status| &status.keyspaces) {
         let [keys, visible, bytes] = totals.entry(keyspace.id).or_default();
         *keys += keyspace.keys;
         *visible += keyspace.visible_keys();
@@ -90,8 +90,7 @@ pub(crate) struct CopiesReported(u64);
 
 impl CopiesReported {
     pub(crate) fn of(cluster: &ClusterStatus, keyspace: &RingKeyspace) -> CopiesReported {
-        let answered: BTreeSet<NodeId> =
-            cluster.statuses.iter().flatten().map(|status| status.node).collect();
+        let answered: BTreeSet<NodeId> = cluster.answering().map(|status| status.node).collect();
         let replicas = PartitionId::all().flat_map(|partition| cluster.holders(keyspace, partition));
         CopiesReported(replicas.filter(|node| answered.contains(*node)).count() as u64)
     }
@@ -111,7 +110,7 @@ fn moves(cluster: &ClusterStatus) -> Vec<Value> {
 /// The newest is first.
 fn snapshots(cluster: &ClusterStatus) -> Vec<Snapshot<'_>> {
     let mut by_name: BTreeMap<&str, Snapshot<'_>> = BTreeMap::new();
-    for status in cluster.statuses.iter().flatten() {
+    for status in cluster.answering() {
         for own in &status.snapshots {
             let snapshot = by_name.entry(&own.name).or_default();
             if own.damage.is_some() {

@@ -110,7 +110,7 @@ impl Reason {
     /// A sentence for each case of this reason in `cluster`.
     pub fn cases(&self, cluster: &ClusterStatus) -> Vec<String> {
         let mut cases = match self.check {
-            Check::Node(check) => cluster.statuses.iter().flatten().filter_map(check).collect(),
+            Check::Node(check) => cluster.answering().filter_map(check).collect(),
             Check::Cluster(check) => check(cluster),
         };
         let peers = cluster.peer_reasons.iter().filter(|(_, reason)| *reason == self.name);

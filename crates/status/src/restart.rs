@@ -21,9 +21,9 @@ impl ClusterStatus {
         during.behind.push(node);
         let stops_requests = |keyspace: Placement<'_>| {
             during.shortages(keyspace).into_iter().any(|it| {
-                [&now, &healthy]
-                    .iter()
-                    .all(|network| network.serves(keyspace, it.demand, it.through, it.partition))
+                let serves =
+                    |network: &Network| network.serves(keyspace, it.demand, it.through, it.partition);
+                serves(&now) && serves(&healthy)
             })
         };
         let stops_changes =

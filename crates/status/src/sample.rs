@@ -60,6 +60,8 @@ fn status(k: usize, nodes: usize, down: &[usize]) -> NodeStatus {
         in_flight: 0,
         why_down: down.contains(&other).then(|| "refused".to_owned()),
     };
+    let hints =
+        |to: &usize| HintStatus { target: number(*to), durable: 400, bytes: 60_000, oldest_wall_ms: None };
     NodeStatus {
         node: number(k),
         name: format!("n{k}"),
@@ -78,15 +80,7 @@ fn status(k: usize, nodes: usize, down: &[usize]) -> NodeStatus {
             bytes: 150_000,
             ..KeyspaceStatus::default()
         }],
-        hints: down
-            .iter()
-            .map(|target| HintStatus {
-                target: number(*target),
-                durable: 400,
-                bytes: 60_000,
-                oldest_wall_ms: None,
-            })
-            .collect(),
+        hints: down.iter().map(hints).collect(),
         wal: WalStatus {
             sync: "always".into(),
             inline_sync: true,

@@ -43,11 +43,9 @@ impl TlsSummary {
 impl ClusterStatus {
     /// `None`: no node has TLS on.
     pub fn tls(&self) -> Option<TlsSummary> {
-        let statuses = || self.statuses.iter().flatten();
-        let sum = |figure: Figure| statuses().filter_map(|status| figure.of(status)).sum::<u64>();
-        let (seconds_left, node) = statuses()
-            .filter_map(|status| Some((Figure::CertificateSecondsLeft.of(status)?, &status.name)))
-            .min()?;
+        let sum = |figure| self.figures(figure).sum::<u64>();
+        let ends = self.answering().filter_map(|it| Some((Figure::CertificateSecondsLeft.of(it)?, &it.name)));
+        let (seconds_left, node) = ends.min()?;
         Some(TlsSummary {
             links: sum(Figure::LinksPlain) + sum(Figure::LinksTls),
             links_tls: sum(Figure::LinksTls),

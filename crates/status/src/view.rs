@@ -141,6 +141,7 @@ impl View {
         let lines = cluster.lines();
         let nodes: Vec<NodeView> = lines.iter().map(|line| node(cluster, line)).collect();
         let epochs: BTreeSet<u64> = nodes.iter().filter_map(|node| node.epoch).collect();
+        let holders = lines.iter().filter_map(|line| line.status);
         View {
             cluster: cluster.view.cluster_name.clone(),
             seen_by: cluster.seen_by.map(|node| name(cluster, node)),
@@ -152,21 +153,13 @@ impl View {
             keyspaces: cluster.coverage().iter().map(keyspace).collect(),
             nodes,
             rtt_us: lines.iter().map(|line| Some(round_trips(line.status?, &lines))).collect(),
-            hints: lines
-                .iter()
-                .filter_map(|line| line.status)
-                .flat_map(|status| hints(cluster, status))
-                .collect(),
+            hints: holders.flat_map(|status| hints(cluster, status)).collect(),
             repair: repair(cluster),
             topology: Topology {
                 epoch: epochs.last().copied(),
                 agreed: epochs.len() < 2,
                 progress: cluster.progress(),
-                history: cluster
-                    .topology
-                    .iter()
-                    .flat_map(|topology| topology.view().history.clone())
-                    .collect(),
+                history: cluster.topology.iter().flat_map(|it| it.view().history.clone()).collect(),
             },
         }
     }
@@ -243,7 +236,7 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
 fn since(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> (Option<u64>, bool) {
     let is_from_start = |ms: u64| {
         let is_link = |peer: &PeerStatus| peer.node == line.node.node && peer.since_ms == ms;
-        let ends = cluster.statuses.iter().flatten().filter(|status| status.peers.iter().any(is_link));
+        let ends = cluster.answering().filter(|status| status.peers.iter().any(is_link));
         ends.chain(line.status).any(|status| status.uptime_ms < ms + FIRST_LINK_MS)
     };
     match (&line.down, line.seen.iter().map(|peer| peer.since_ms).max(), line.status) {

@@ -43,11 +43,8 @@ impl Addresses {
 
     /// The same for data centres with these numbers of nodes: eu1, eu2 and so on in `eu`.
     pub fn to_toml_in(&self, datacenters: &[(&str, u8)]) -> String {
-        self.tables(
-            datacenters
-                .iter()
-                .flat_map(|&(name, nodes)| (1..=nodes).map(move |k| (format!("{name}{k}"), Some(name)))),
-        )
+        let nodes = datacenters.iter().flat_map(|&(name, nodes)| (1..=nodes).map(move |k| (name, k)));
+        self.tables(nodes.map(|(name, k)| (format!("{name}{k}"), Some(name))))
     }
 
     fn tables<'a>(&self, nodes: impl Iterator<Item = (String, Option<&'a str>)>) -> String {

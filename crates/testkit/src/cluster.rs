@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use quorate_client::{ByteSize, Client, ClientConfig, ClientError, Credentials, NodeId};
-use quorate_config::{Config, NodeConfig, Origin};
+use quorate_config::{Config, NodeConfig};
 use quorate_server::{Replica, StartOptions, raise_descriptor_limit};
 use tempfile::TempDir;
 
@@ -54,11 +54,8 @@ impl Cluster {
         let nodes = datacenters.iter().try_fold(0, |sum: u8, (_, nodes)| sum.checked_add(*nodes));
         let addresses =
             Addresses::reserve(nodes.ok_or_else(|| io::Error::other("there are addresses for 255 nodes"))?)?;
-        Cluster::start_on(
-            &[toml, &addresses.to_toml_in(datacenters)].concat(),
-            &keyspace_in(datacenters),
-            addresses,
-        )
+        let toml = [toml, &addresses.to_toml_in(datacenters)].concat();
+        Cluster::start_on(&toml, &keyspace_in(datacenters), addresses)
     }
 
     fn start_on(toml: &str, default_keyspace: &str, addresses: Addresses) -> Result<Cluster, Error> {
@@ -68,10 +65,7 @@ impl Cluster {
             Config::parse(&[toml, if has_keyspace { "" } else { default_keyspace }].concat(), dir.path())?;
         // Few threads and small files: many tests run at once.
         config.server.shards = config.server.shards.max(1);
-        if ["wal.segment_bytes", "limits.value_bytes_max"]
-            .iter()
-            .all(|key| config.origin(key) == Origin::Default)
-        {
+        if !config.is_set("wal.segment_bytes") && !config.is_set("limits.value_bytes_max") {
             config.wal.segment_bytes = ByteSize(4 << 20);
         }
         let mut cluster = Cluster::from_config(config)?;
@@ -273,9 +267,7 @@ fn start(config: &Config, node: &str) -> Result<Node, Error> {
 fn in_threads<T: Send, R: Send>(items: impl IntoIterator<Item = T>, job: impl Fn(T) -> R + Sync) -> Vec<R> {
     thread::scope(|scope| {
         let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(|| job(item))).collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
+        let ended = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        ended.map(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     })
 }

@@ -16,7 +16,7 @@ use crate::output::text::{bytes, json_bytes};
 /// A line and an object for each keyspace that has such a collection.
 pub(super) async fn notes(session: &Session, cluster: &ClusterStatus) -> Vec<(String, Value)> {
     let has_one = |status: &&NodeStatus| status.keyspaces.iter().any(|it| it.large_collection_bytes > 0);
-    let reporting: Vec<_> = cluster.statuses.iter().flatten().filter(has_one).collect();
+    let reporting: Vec<_> = cluster.answering().filter(has_one).collect();
     let mut view = cluster.view.clone();
     view.nodes.retain(|member| reporting.iter().any(|status| status.node == member.node));
     let (keys, _) =

@@ -24,8 +24,7 @@ pub async fn upgrade(session: &Session, args: &Upgrade, screen: &mut Screen<'_>)
         return Ok(screen.show(&render(&cluster))?);
     };
     // A node of the previous release would finish only the upgrade to its own formats.
-    let unfinished =
-        cluster.statuses.iter().flatten().filter(|node| Figure::UpgradeUnfinishedSeconds.of(node).is_some());
+    let unfinished = cluster.answering().filter(|node| Figure::UpgradeUnfinishedSeconds.of(node).is_some());
     let best = unfinished.clone().max_by_key(|node| {
         let has_this_release = node.version.as_deref() == Some(env!("CARGO_PKG_VERSION"));
         (has_this_release, node.peers.iter().filter(|peer| peer.alive).count())
@@ -55,7 +54,7 @@ fn render(cluster: &ClusterStatus) -> Answer {
         rows.push(json!({ "node": node, "state": state, "release": release }));
     }
     // The floor of the cluster is the highest that a node reports, so it would hide the nodes that hold something back.
-    let mut floors = cluster.statuses.iter().flatten().filter_map(|node| Figure::ProtocolFloor.of(node));
+    let mut floors = cluster.figures(Figure::ProtocolFloor);
     let is_held_back = floors.any(|floor| floor < PROTOCOL_STORED.into());
     let oldest = release_of(cluster.floor().unwrap_or_default());
     let state = match cluster.upgrade_note() {

@@ -49,8 +49,7 @@ impl Need {
 impl Capacity {
     /// Each limit is the lowest that a node reports.
     pub fn of(cluster: ClusterStatus) -> Capacity {
-        let least =
-            |figure: Figure| cluster.statuses.iter().flatten().filter_map(|status| figure.of(status)).min();
+        let least = |figure: Figure| cluster.figures(figure).min();
         Capacity {
             value_bytes_max: least(Figure::ValueBytesMax),
             record_bytes_max: least(Figure::RecordBytesMax),
@@ -95,7 +94,7 @@ impl Capacity {
         };
         let is_new = self.cluster.view.keyspaces.iter().all(|keyspace| keyspace.id != spec.id);
         let down = if is_new { self.members_down() } else { 0 };
-        let unusable = (self.cluster.statuses.iter().flatten().filter(is_full).count() + down) as u64;
+        let unusable = (self.cluster.answering().filter(is_full).count() + down) as u64;
         (unusable * 2 >= self.copies(spec).max(1) && !spec.policy.sloppy).then(|| {
             format!(
                 "keyspace {} has too few replicas, with {} full or down",
@@ -207,7 +206,7 @@ impl Capacity {
 
     /// What each node holds of a keyspace.
     fn stored(&self, id: KeyspaceId) -> impl Iterator<Item = &KeyspaceStatus> {
-        self.cluster.statuses.iter().flatten().flat_map(|it| &it.keyspaces).filter(move |it| it.id == id)
+        self.cluster.answering().flat_map(|it| &it.keyspaces).filter(move |it| it.id == id)
     }
 
     /// The copies that the keyspace has in the cluster, or gets there.

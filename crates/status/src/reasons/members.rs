@@ -241,17 +241,14 @@ fn slow_nodes(cluster: &ClusterStatus) -> Vec<String> {
     let mut cases = BTreeMap::new();
     for conditions in cluster.conditions() {
         for (name, &ms) in &conditions.slow_sync_ms {
-            let why = format!(
-                "writes have waited {} ms for its disk: check the disk and its other users",
-                count(ms)
-            );
+            let ms = count(ms);
+            let why = format!("writes have waited {ms} ms for its disk: check the disk and its other users");
             cases.entry(name).or_insert(why);
         }
         for (name, &ms) in &conditions.slow_ping_ms {
-            cases.insert(
-                name,
-                format!("it has answered pings after {} ms: check its network and its processor", count(ms)),
-            );
+            let ms = count(ms);
+            let why = format!("it has answered pings after {ms} ms: check its network and its processor");
+            cases.insert(name, why);
         }
     }
     cases.into_iter().map(|(name, why)| format!("{name} is avoided as slow, because {why}")).collect()
@@ -298,10 +295,8 @@ fn links_down(cluster: &ClusterStatus, lines: &[NodeSummary<'_>]) -> Vec<String>
         *since_ms = peer.since_ms.max(*since_ms);
     }
     let describe = |([one, other], since_ms): ([&str; 2], u64)| {
-        format!(
-            "the link between {one} and {other} has been down for {}: check the network between them",
-            age(since_ms)
-        )
+        let age = age(since_ms);
+        format!("the link between {one} and {other} has been down for {age}: check the network between them")
     };
     links.into_iter().map(describe).collect()
 }
@@ -320,16 +315,11 @@ fn datacenters_unreachable(cluster: &ClusterStatus) -> Vec<String> {
             let unreached: Vec<&str> =
                 lines.iter().filter(is_unreached).map(|line| &*line.node.name).collect();
             if peers.iter().all(|peer| !peer.alive) {
-                let since_ms = peers.iter().map(|peer| peer.since_ms).min().unwrap_or(0);
-                cases.push(format!(
-                    "data centre {from} has had no link to data centre {to} for {}",
-                    age(since_ms)
-                ));
+                let age = age(peers.iter().map(|peer| peer.since_ms).min().unwrap_or(0));
+                cases.push(format!("data centre {from} has had no link to data centre {to} for {age}"));
             } else if !unreached.is_empty() {
-                cases.push(format!(
-                    "some links from data centre {from} to {} in {to} are down",
-                    unreached.join(", ")
-                ));
+                let nodes = unreached.join(", ");
+                cases.push(format!("some links from data centre {from} to {nodes} in {to} are down"));
             }
         }
     }

@@ -160,11 +160,8 @@ fn serial_requests_refused(node: &NodeStatus) -> Option<String> {
         |((setting, name), requests)| format!("{requests} in keyspace {name} that exceeded limits.{setting}");
     let cases: Vec<String> = refused.into_iter().map(describe).collect();
     (!cases.is_empty()).then(|| {
-        format!(
-            "{} has refused {}. A queue may have stopped: raise the limit on all nodes",
-            node.name,
-            cases.join(", and ")
-        )
+        let cases = cases.join(", and ");
+        format!("{} has refused {cases}. A queue may have stopped: raise the limit on all nodes", node.name)
     })
 }
 

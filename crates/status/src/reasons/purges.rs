@@ -57,16 +57,12 @@ fn member_set_aside(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 fn purges_held_back(cluster: &ClusterStatus) -> Vec<String> {
-    let dead = cluster
-        .statuses
-        .iter()
-        .flatten()
-        .filter_map(|it| Some((nonzero(it, Figure::DeadKeysMemoryPercent)?, it)));
+    let dead = cluster.answering().filter_map(|it| Some((nonzero(it, Figure::DeadKeysMemoryPercent)?, it)));
     let Some((percent, fullest)) = dead.max_by_key(|(percent, it)| (*percent, &it.name)) else {
         return Vec::new();
     };
-    let (lines, n) =
-        (cluster.lines(), cluster.view.keyspaces.iter().map(|it| usize::from(it.n)).max().unwrap_or(1));
+    let lines = cluster.lines();
+    let n = cluster.view.keyspaces.iter().map(|it| usize::from(it.n)).max().unwrap_or(1);
     let has_started = |line: &NodeSummary<'_>| {
         let member = cluster.topology.as_ref().and_then(|topology| topology.member(line.node.node));
         member.is_none_or(|member| member.disk.is_some())
@@ -82,10 +78,8 @@ fn purges_held_back(cluster: &ClusterStatus) -> Vec<String> {
         if percent < DEAD_KEYS_PERCENT_WARN && (down_ms < OUTAGE_MS_MIN || left_ms > TIME_LEFT_WARN_MS) {
             return None;
         }
-        let remedies = cluster
-            .topology
-            .as_deref()
-            .map_or(Some(String::new()), |it| remedies(it, fullest, line.node.node))?;
+        let topology = cluster.topology.as_deref();
+        let remedies = topology.map_or(Some(String::new()), |it| remedies(it, fullest, line.node.node))?;
         let others =
             lines.iter().filter(|other| other.membership == MemberState::Active && other.node.name != *name);
         let command =
@@ -105,9 +99,8 @@ fn purges_held_back(cluster: &ClusterStatus) -> Vec<String> {
 fn remedies(topology: &Topology, fullest: &NodeStatus, down: NodeId) -> Option<String> {
     let dead = fullest.keyspaces.iter().map(|it| (it.id, it.tombstones.saturating_add(it.expired)));
     let total = dead.clone().map(|(_, keys)| keys).fold(0, u64::saturating_add);
-    let large = dead
-        .filter(|(_, keys)| keys.saturating_mul(SHARES) >= total)
-        .filter_map(|(id, _)| topology.keyspace(id));
+    let large = dead.filter(|(_, keys)| keys.saturating_mul(SHARES) >= total);
+    let large = large.filter_map(|(id, _)| topology.keyspace(id));
     let is_purged = |keyspace: &Placement<'_>| {
         keyspace.is_set_aside(down)
             && topology.aside().is_some_and(quorate_wire::Aside::is_away)

@@ -97,19 +97,12 @@ fn certificate_expires(node: &NodeStatus) -> Option<String> {
 /// The seconds that are left and the sentence for the most urgent certificate of which the node warns.
 fn expiry(node: &NodeStatus) -> Option<(u64, String)> {
     let name = &node.name;
+    let renew = format!("run `kvctl cert renew {name}`");
     let cases = [
-        (
-            Figure::CaWarningSecondsLeft.of(node),
-            "CA",
-            "change the CA, beginning with `kvctl cert init --dir new`",
-        ),
-        (
-            Figure::CertificateWarningSecondsLeft.of(node),
-            "certificate",
-            &format!("run `kvctl cert renew {name}`"),
-        ),
+        (Figure::CaWarningSecondsLeft, "CA", "change the CA, beginning with `kvctl cert init --dir new`"),
+        (Figure::CertificateWarningSecondsLeft, "certificate", &renew),
     ];
-    let due = cases.into_iter().filter_map(|(left, what, advice)| Some((left?, what, advice)));
+    let due = cases.into_iter().filter_map(|(left, what, advice)| Some((left.of(node)?, what, advice)));
     let (left, what, advice) = due.min_by_key(|(left, ..)| *left)?;
     let when = if left == 0 { "has expired".to_owned() } else { format!("expires in {}", age(left * 1000)) };
     Some((left, format!("the {what} of {name} {when}: {advice}")))

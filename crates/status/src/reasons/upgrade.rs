@@ -34,12 +34,12 @@ pub(super) const REASONS: &[Reason] = &[
 impl ClusterStatus {
     /// The oldest protocol to which a node may go back. `None` if no node has answered.
     pub fn floor(&self) -> Option<u64> {
-        self.statuses.iter().flatten().filter_map(|node| Figure::ProtocolFloor.of(node)).max()
+        self.figures(Figure::ProtocolFloor).max()
     }
 
     /// For how long an upgrade has been unfinished, if it is.
     pub fn upgrade_seconds(&self) -> Option<u64> {
-        self.statuses.iter().flatten().filter_map(|node| Figure::UpgradeUnfinishedSeconds.of(node)).max()
+        self.figures(Figure::UpgradeUnfinishedSeconds).max()
     }
 
     /// A sentence about an unfinished upgrade.
@@ -59,18 +59,14 @@ fn refused(cluster: &ClusterStatus) -> Vec<String> {
     let refused: BTreeMap<_, _> = cluster.conditions().flat_map(|it| it.refused_protocols.clone()).collect();
     let needed = release_of(cluster.floor().unwrap_or_default());
     let describe = |(name, protocol)| {
-        format!(
-            "{name} is refused: it runs {}, and the cluster needs {needed}; upgrade it",
-            release_of(protocol)
-        )
+        let release = release_of(protocol);
+        format!("{name} is refused: it runs {release}, and the cluster needs {needed}; upgrade it")
     };
     refused.into_iter().map(describe).collect()
 }
 
 fn overdue(cluster: &ClusterStatus) -> Vec<String> {
-    let since = cluster
-        .upgrade_seconds()
-        .filter(|seconds| *seconds > UNFINISHED_SECONDS_MAX)
-        .map(|seconds| age(seconds.saturating_mul(1_000)));
+    let seconds = cluster.upgrade_seconds().filter(|seconds| *seconds > UNFINISHED_SECONDS_MAX);
+    let since = seconds.map(|seconds| age(seconds.saturating_mul(1_000)));
     Vec::from_iter(since.map(|since| format!("the upgrade began {since} ago; run `kvctl upgrade finish`")))
 }
