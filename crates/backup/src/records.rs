@@ -107,6 +107,7 @@ struct Stream {
 }
 
 /// Reads several snapshots at once and yields each key with its merged record. Dropping it ends its threads.
+#[derive(Default)]
 pub(crate) struct Records {
     streams: Vec<Stream>,
     heads: BinaryHeap<Reverse<(Position, usize)>>,
@@ -128,20 +129,12 @@ impl Records {
             summaries.map(|one| (one.id, one.mark)).chain(cleared.map(|one| (one.spec.id, one.cleared)));
         // Of the marks of a keyspace, the map keeps the last.
         let marks: BTreeSet<_> = marks.filter_map(|(id, mark)| Some((id, mark?))).collect();
-        let mut records = Records {
-            streams: Vec::new(),
-            heads: BinaryHeap::new(),
-            marks: marks.into_iter().collect(),
-            damage,
-        };
+        let mut records = Records { marks: marks.into_iter().collect(), damage, ..Records::default() };
         let wanted: Vec<KeyspaceId> = keyspaces.iter().map(|spec| spec.id).collect();
         for source in sources {
             let (topology, node) = (Arc::clone(&source.saved.topology), source.snapshot.identity.node);
-            let sloppy = topology
-                .view()
-                .keyspaces
-                .iter()
-                .filter(|entry| entry.was_sloppy && wanted.contains(&entry.spec.id));
+            let entries = &topology.view().keyspaces;
+            let sloppy = entries.iter().filter(|entry| entry.was_sloppy && wanted.contains(&entry.spec.id));
             // The copies that a node keeps as a stand-in are stored elsewhere in the order.
             for id in sloppy.map(|entry| entry.spec.id) {
                 records.add(source, move |bucket| (bucket.keyspace == id.for_stand_ins()).then_some(id));
@@ -164,12 +157,8 @@ impl Records {
         select: impl Fn(BucketId) -> Option<KeyspaceId> + Send + 'static,
     ) {
         let (source, (sender, batches)) = (Arc::clone(source), mpsc::sync_channel(1));
-        self.streams.push(Stream {
-            node: source.node().to_owned(),
-            batches,
-            batch: Vec::new().into_iter(),
-            head: None,
-        });
+        let node = source.node().to_owned();
+        self.streams.push(Stream { node, batches, batch: Vec::new().into_iter(), head: None });
         std::thread::spawn(move || read(&source, select, &sender));
     }
 

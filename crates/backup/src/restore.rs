@@ -211,20 +211,14 @@ impl<'a> RestorePlan<'a> {
             restores.push((dir, restore));
             self.check_data(target)?;
         }
-        let prepared = self
-            .targets
-            .iter()
-            .zip(&mut restores)
-            .try_for_each(|(target, (_, restore))| self.prepare_one(target, restore));
-        match prepared {
-            Ok(()) => Ok(PreparedRestore(restores)),
-            Err(problem) => {
-                for (_, restore) in restores {
-                    restore.cancel();
-                }
-                Err(problem)
+        let mut begun = self.targets.iter().zip(&mut restores);
+        if let Err(problem) = begun.try_for_each(|(target, (_, restore))| self.prepare_one(target, restore)) {
+            for (_, restore) in restores {
+                restore.cancel();
             }
+            return Err(problem);
         }
+        Ok(PreparedRestore(restores))
     }
 
     fn prepare_one(&self, target: &RestoreTarget, restore: &mut Restore) -> Result<(), Error> {

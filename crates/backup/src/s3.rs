@@ -137,13 +137,10 @@ impl Location for Bucket {
         let is_inside = |key: &&String| key[top.len()..].starts_with('/') || **key == top;
         let remove =
             |key: &String| self.change(&Request { accepted: &[404], ..Request::new(Method::DELETE, key) });
-        self.keys(&top, None).and_then(|keys| keys.iter().filter(is_inside).try_for_each(remove)).map_err(
-            |problem| DiskError::Io {
-                action: "remove",
-                path: path.into(),
-                source: io::Error::other(problem).into(),
-            },
-        )
+        let removed =
+            self.keys(&top, None).and_then(|keys| keys.iter().filter(is_inside).try_for_each(remove));
+        let source = |problem| io::Error::other(problem).into();
+        removed.map_err(|why| DiskError::Io { action: "remove", path: path.into(), source: source(why) })
     }
 
     fn abort_uploads(&self, start: &Path) -> Result<(), Error> {

@@ -35,10 +35,8 @@ pub(super) fn check(history: &History, losses: &DiskLosses) -> Verdict {
         };
         if *found < before.durable && !losses.of_node(counts.node, Mono(before.at_ns), Mono(counts.at_ns)) {
             findings.violation(None, &[], || {
-                format!(
-                    "{node}: {} hints were durable when it stopped, {found} after its start",
-                    before.durable
-                )
+                let durable = before.durable;
+                format!("{node}: {durable} hints were durable when it stopped, {found} after its start")
             });
         }
     }

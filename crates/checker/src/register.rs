@@ -353,10 +353,8 @@ impl<'a> Register<'a> {
     fn unrequested_removals(&self) -> Vec<(Mono, Version)> {
         let is_removal = |record: &StoredRecord| record.value.is_none() || record.expires_at_ms.is_some();
         let reads = self.reads.iter().filter(|read| read.record.is_none_or(is_removal));
-        let copies = self
-            .copies
-            .iter()
-            .filter_map(|copy| Some((copy.at, copy.held.as_ref().filter(|it| is_removal(it))?.version)));
+        let held = self.copies.iter().filter_map(|copy| Some((copy.at, copy.held.as_ref()?)));
+        let copies = held.filter(|(_, record)| is_removal(record)).map(|(at, record)| (at, record.version));
         let answered: BTreeSet<Version> = self.writes.iter().flat_map(Write::versions).collect();
         let seen = reads.filter_map(|read| Some((read.ended, read.version?))).chain(copies);
         let is_of_round = |version: Version| !answered.contains(&version) && self.may_be_ballot(version);
@@ -508,11 +506,8 @@ impl<'a> Register<'a> {
     /// The copies that were read at the end, the last one of each replica.
     pub(super) fn final_copies(&self) -> Vec<&'a ReplicaCopy> {
         let mut last: Vec<&ReplicaCopy> = Vec::new();
-        for copy in self
-            .copies
-            .iter()
-            .filter(|copy| copy.moment == CopyTime::Final && self.quorums.scope.contains(copy.node))
-        {
+        let at_end = self.copies.iter().filter(|copy| copy.moment == CopyTime::Final);
+        for copy in at_end.filter(|copy| self.quorums.scope.contains(copy.node)) {
             last.retain(|other| other.node != copy.node);
             last.push(copy);
         }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
-use super::statistics::{Statistics, Writes};
+use super::statistics::{Reads, Statistics, Writes};
 use super::table::table;
 use super::verdict::{Ruling, Verdict, Violation};
 use crate::history::{Header, History};
@@ -93,13 +93,9 @@ impl Report {
                 answers.iter().map(|(answer, times)| format!("{answer} {times}")).collect();
             let _ = writeln!(text, "{request}: {}", answers.join(", "));
         }
-        for (level, reads) in reads {
-            let share = reads.stale as f64 * 100.0 / reads.answered.max(1) as f64;
-            let _ = writeln!(
-                text,
-                "reads at {level}: {}, {} of them stale ({share:.3} %)",
-                reads.answered, reads.stale
-            );
+        for (level, Reads { answered, stale }) in reads {
+            let share = *stale as f64 * 100.0 / (*answered).max(1) as f64;
+            let _ = writeln!(text, "reads at {level}: {answered}, {stale} of them stale ({share:.3} %)");
         }
         let Writes { acknowledged, kept, lost, overshadowed, stale, never_read, stale_for_max_ns } = writes;
         let _ = write!(

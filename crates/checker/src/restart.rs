@@ -23,13 +23,10 @@ pub(super) fn check(history: &History, losses: &DiskLosses) -> Verdict {
         findings.checked(1);
         if (&before.hash, before.records) != (&state.hash, state.records) {
             findings.violation(None, &[], || {
-                let describe = |state: &NodeState| format!("{} records ({})", state.records, state.hash);
+                let [before, after] =
+                    [before, state].map(|it| format!("{} records ({})", it.records, it.hash));
                 let node = history.node_name(state.node);
-                format!(
-                    "{node} held {} before its restart, and {} after it",
-                    describe(before),
-                    describe(state)
-                )
+                format!("{node} held {before} before its restart, and {after} after it")
             });
         }
     }

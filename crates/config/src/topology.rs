@@ -53,12 +53,9 @@ impl Config {
 
     /// The topology with which `nodes` found a cluster.
     pub fn first_topology(&self, nodes: &[NodeConfig]) -> Result<Arc<Topology>, TopologyInvalid> {
+        let zone = |node: &NodeConfig| (!node.zone.is_empty()).then(|| node.zone.clone());
         let founder = |node: &NodeConfig| Founder {
-            member: Member::new(
-                node.number(),
-                node.capacity,
-                (!node.zone.is_empty()).then(|| node.zone.clone()),
-            ),
+            member: Member::new(node.number(), node.capacity, zone(node)),
             name: node.id.clone(),
             addr: node.addr.clone(),
             datacenter: node.datacenter.clone(),

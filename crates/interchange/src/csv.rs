@@ -136,12 +136,8 @@ impl<'a> Table<'a> {
             None if self.repeats_header(row) => Err("it repeats the header".to_owned()),
             None => self.columns.entry(&cells),
         };
-        sink(
-            row.line,
-            Event::of_record(read, &self.charset.text(&row.text), || {
-                self.columns.key(&cells).ok().map(|keyed| keyed.key.into())
-            }),
-        )
+        let key = || self.columns.key(&cells).ok().map(|keyed| keyed.key.into());
+        sink(row.line, Event::of_record(read, &self.charset.text(&row.text), key))
     }
 
     fn repeats_header(&self, row: &Row) -> bool {

@@ -79,11 +79,8 @@ impl Part {
     /// The last part, with `elements`. A collection that has no other is an ordinary value.
     pub fn finish(self, elements: Bytes) -> Value {
         let is_whole = self.number == 0 && self.kind.is_some();
-        Value {
-            bytes: elements,
-            expires_at_ms: None,
-            part: (!is_whole).then_some(Part { is_last: true, ..self }),
-        }
+        let part = (!is_whole).then_some(Part { is_last: true, ..self });
+        Value { bytes: elements, expires_at_ms: None, part }
     }
 }
 

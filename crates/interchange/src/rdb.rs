@@ -164,12 +164,8 @@ pub fn read_items(
                 let expiry = expiry.take();
                 let parts: PartSink<'_> =
                     &mut |part| receive(Item::Key(database, key.clone(), Ok(part.expiring(expiry))));
-                let value = value(
-                    input,
-                    code,
-                    VALUE_BYTES_MAX,
-                    (collections == Collections::InParts).then_some(parts),
-                )?;
+                let parts = (collections == Collections::InParts).then_some(parts);
+                let value = value(input, code, VALUE_BYTES_MAX, parts)?;
                 receive(Item::Key(database, key, value.map(|value| value.expiring(expiry))))?;
             }
         }

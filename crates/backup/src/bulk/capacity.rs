@@ -96,11 +96,8 @@ impl Capacity {
         let down = if is_new { self.members_down() } else { 0 };
         let unusable = (self.cluster.answering().filter(is_full).count() + down) as u64;
         (unusable * 2 >= self.copies(spec).max(1) && !spec.policy.sloppy).then(|| {
-            format!(
-                "keyspace {} has too few replicas, with {} full or down",
-                spec.name,
-                counted(unusable, "node")
-            )
+            let nodes = counted(unusable, "node");
+            format!("keyspace {} has too few replicas, with {nodes} full or down", spec.name)
         })
     }
 
@@ -142,11 +139,8 @@ impl Capacity {
         let shortage = |(what, needed, figure): (&str, u64, Figure)| {
             let add = |sum: u64, status: &Option<_>| Some(sum.saturating_add(figure.of(status.as_ref()?)?));
             let free = self.cluster.statuses.iter().try_fold(0, add).filter(|free| *free < needed)?;
-            Some(format!(
-                "the keys need about {} of {what}, and the nodes have {} left",
-                bytes(needed),
-                bytes(free)
-            ))
+            let [needed, free] = [needed, free].map(bytes);
+            Some(format!("the keys need about {needed} of {what}, and the nodes have {free} left"))
         };
         let needs = [
             ("memory", need.memory_bytes, Figure::KeysMemoryFreeBytes),

@@ -96,13 +96,10 @@ impl Loader<'_> {
     ) -> Result<(), Error> {
         let mut keyspaces = self.keyspaces.clone();
         keyspaces.retain(|spec| uncopied.get(&spec.id).is_none_or(|keys| !keys.is_empty()));
-        let destinations = self
-            .target
-            .specs
-            .iter()
-            .map(|(id, theirs)| (id, Arc::new(destination(self.client, theirs, self.args))));
-        let (destinations, mut writes, mut pages) =
-            (destinations.collect::<BTreeMap<_, _>>(), Writes::default(), Pages::default());
+        let to = |theirs| Arc::new(destination(self.client, theirs, self.args));
+        let destinations: BTreeMap<_, _> =
+            self.target.specs.iter().map(|(id, theirs)| (id, to(theirs))).collect();
+        let (mut writes, mut pages) = (Writes::default(), Pages::default());
         let mut records = Records::of(&self.sources, &keyspaces, Damage::default())?;
         while let Some(entry) = records.next()? {
             let is_copied = uncopied.get(&entry.keyspace).is_some_and(|keys| !keys.contains(&entry.key));

@@ -54,13 +54,8 @@ impl Loader<'_> {
         };
         let ours = match entry.head() {
             Some(head) => {
-                ValueDigest::of_large(pages.open(
-                    &self.sources,
-                    entry.spec(&self.keyspaces),
-                    &entry.key,
-                    head,
-                )?)
-                .await?
+                let large = pages.open(&self.sources, entry.spec(&self.keyspaces), &entry.key, head)?;
+                ValueDigest::of_large(large).await?
             }
             None => Some(ValueDigest::of_small(&entry.record)),
         };
@@ -102,14 +97,8 @@ impl ValueDigest {
         for element in value.elements().filter(|element| !is_pending(element.member)) {
             let (kind, position) =
                 (part.kind.map(|kind| kind as u8), (part.kind == Some(Kind::List)).then_some(self.items));
-            self.add_item((
-                kind,
-                position,
-                element.member,
-                element.value,
-                element.score.to_bits(),
-                value.expires_at_ms,
-            ));
+            let score = element.score.to_bits();
+            self.add_item((kind, position, element.member, element.value, score, value.expires_at_ms));
         }
     }
 

@@ -161,9 +161,8 @@ struct Batch {
 impl Batch {
     /// Returns how many keys it has written. `first` names the batch in an error.
     async fn send(&mut self, first: &str) -> Result<u64, Error> {
-        self.commit()
-            .await
-            .map_err(|cause| Error::Batch { first: first.to_owned(), cause: Box::new(cause) })?;
+        let failed = |cause| Error::Batch { first: first.to_owned(), cause: Box::new(cause) };
+        self.commit().await.map_err(failed)?;
         Ok(self.keys.drain(..).count() as u64)
     }
 

@@ -43,11 +43,8 @@ impl Target {
         args: &LoadOptions,
     ) -> Result<Target, Error> {
         if cluster.view.cluster_name != args.cluster {
-            return Err(Refused::OtherNodes {
-                found: cluster.view.cluster_name,
-                wanted: args.cluster.clone(),
-            }
-            .into());
+            let wanted = args.cluster.clone();
+            return Err(Refused::OtherNodes { found: cluster.view.cluster_name, wanted }.into());
         }
         let report = client.topology(&options(args)).await?.value;
         let mut target = Target {
@@ -113,9 +110,8 @@ impl Target {
         theirs: &KeyspaceSpec,
         args: &LoadOptions,
     ) {
-        self.problems.extend(
-            check_allowed(destination(client, theirs, args).probe(theirs.id, args.timeout).await).err(),
-        );
+        let probed = destination(client, theirs, args).probe(theirs.id, args.timeout).await;
+        self.problems.extend(check_allowed(probed).err());
         if theirs.is_serial() {
             // These write nothing, but need the same permissions as a copy and an upload.
             let command = if self.copied.contains(&ours.id) {
@@ -188,10 +184,8 @@ async fn creation(
         spec.policy.n = edit.n.unwrap_or(spec.policy.n);
     }
     let change = Change::CreateKeyspace { name: spec.name.clone(), edit: edit.clone() };
-    client
-        .dry_run(change, &options(args))
-        .await
-        .map_err(|cause| Error::CreateKeyspace { name: spec.name.clone(), cause: Arc::new(cause) })?;
+    let refused = |cause| Error::CreateKeyspace { name: spec.name.clone(), cause: Arc::new(cause) };
+    client.dry_run(change, &options(args)).await.map_err(refused)?;
     Ok(edit)
 }
 

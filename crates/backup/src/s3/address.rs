@@ -38,13 +38,8 @@ impl Address {
             "" | ":" => default_port,
             rest => rest.strip_prefix(':')?.parse().ok()?,
         };
-        let path = directory(uri.path());
-        Some(Address {
-            scheme,
-            host: host.to_lowercase(),
-            port: (port != default_port).then_some(port),
-            path,
-        })
+        let port = (port != default_port).then_some(port);
+        Some(Address { scheme, host: host.to_lowercase(), port, path: directory(uri.path()) })
     }
 
     /// The bucket `name` of this server, named in the path.

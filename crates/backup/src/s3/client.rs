@@ -143,10 +143,8 @@ impl Client {
 
     /// Whether the object of `response` is encrypted in the way that the settings ask for, if they do.
     pub(super) fn is_encrypted_as_wanted(&self, response: &Response) -> bool {
-        self.settings
-            .encryption
-            .get(ENCRYPTION)
-            .is_none_or(|wanted| response.header(ENCRYPTION) == Some(wanted))
+        let wanted = self.settings.encryption.get(ENCRYPTION);
+        wanted.is_none_or(|wanted| response.header(ENCRYPTION) == Some(wanted))
     }
 
     /// Returns `response` if the caller can use it.
@@ -157,18 +155,14 @@ impl Client {
         if (200..300).contains(&response.status) && request.root.is_none_or(has_root) {
             // A server may ignore headers that it does not know. The lock is written first, so no data has been sent then.
             if encrypts && request.method == Method::PUT && !self.is_encrypted_as_wanted(&response) {
-                return Err(Failure::permanent(
-                    "the server does not confirm the encryption",
-                    ENCRYPTION_ADVICE,
-                ));
+                let why = "the server does not confirm the encryption";
+                return Err(Failure::permanent(why, ENCRYPTION_ADVICE));
             }
             return Ok(response);
         }
         // A caller takes 404 for a missing object, but it may also stand for the bucket or the KMS key.
-        let is_other_missing = response.status == 404
-            && response
-                .field("Code")
-                .is_some_and(|code| code == "NoSuchBucket" || encrypts && code != "NoSuchKey");
+        let is_of_other = |code: String| code == "NoSuchBucket" || encrypts && code != "NoSuchKey";
+        let is_other_missing = response.status == 404 && response.field("Code").is_some_and(is_of_other);
         if request.accepted.contains(&response.status) && !is_other_missing {
             return Ok(response);
         }

@@ -45,10 +45,8 @@ impl<'a> Columns<'a> {
         };
         let mut distinct = BTreeSet::new();
         if let Some(twice) = names.iter().find(|name| !name.is_empty() && !distinct.insert(*name)) {
-            return Err(invalid(format!(
-                "two columns are called {}; rename one, or pass --no-header",
-                quoted(twice)
-            )));
+            let twice = quoted(twice);
+            return Err(invalid(format!("two columns are called {twice}; rename one, or pass --no-header")));
         }
         let (key, mapping) = match (&options.key[..], &with_name[..]) {
             ([], _) if names == export::COLUMNS => (vec![0], Mapping::Export),
@@ -96,9 +94,8 @@ impl<'a> Columns<'a> {
     }
 
     pub(super) fn entry(&self, cells: &[Content<'_>]) -> Result<Entry, String> {
-        let (width, is_filled) = (self.names.len(), |cell: &Content<'_>| {
-            cell.as_ref().is_some_and(|cell| !cell.trim_ascii().is_empty())
-        });
+        let width = self.names.len();
+        let is_filled = |cell: &Content<'_>| cell.as_ref().is_some_and(|cell| !cell.trim_ascii().is_empty());
         if cells.get(width..).is_none_or(|surplus| surplus.iter().any(is_filled)) {
             return Err(format!(
                 "it has {} columns instead of {width}; a value that contains the delimiter needs quotes",

@@ -37,10 +37,8 @@ pub(super) fn is_header(row: &Row) -> bool {
 /// Writes one row, from which [`read`](super::read) gets the same entry. Fails for a key with several values.
 pub fn write(out: &mut impl Write, delimiter: char, entry: &Entry) -> io::Result<()> {
     let [value] = &entry.values[..] else {
-        return Err(invalid(format!(
-            "the key {} has siblings, which only JSON Lines can hold",
-            quoted(&key_to_text(&entry.key))
-        )));
+        let key = quoted(&key_to_text(&entry.key));
+        return Err(invalid(format!("the key {key} has siblings, which only JSON Lines can hold")));
     };
     let base64 = |bytes: &[u8]| Cow::from(BASE64_STANDARD.encode(bytes));
     let (cells, encoding) = match (printable(&entry.key), printable(&value.bytes), exported(value)) {
@@ -58,12 +56,8 @@ pub fn write(out: &mut impl Write, delimiter: char, entry: &Entry) -> io::Result
         let needs_apostrophe =
             begins_formula(&cell) || cell.starts_with(|c: char| c.is_whitespace() || c == '\'');
         let cell = if is_guarded { guarded(&cell).into() } else { cell };
-        write!(
-            out,
-            "\"{}{}\"{delimiter}",
-            if needs_apostrophe { "'" } else { "" },
-            cell.replace('"', "\"\"")
-        )?;
+        let apostrophe = if needs_apostrophe { "'" } else { "" };
+        write!(out, "\"{apostrophe}{}\"{delimiter}", cell.replace('"', "\"\""))?;
     }
     let expiry = value.expires_at_ms.map(expiry::to_cell).unwrap_or_default();
     writeln!(out, "{expiry}{delimiter}{encoding}{}", if is_guarded { GUARDED } else { "" })

@@ -58,10 +58,8 @@ impl Row {
 
     pub(super) fn cells(&self) -> impl Iterator<Item = Cell<'_>> {
         self.ends.iter().scan(0, |start, &(end, state)| {
-            Some(Cell {
-                text: &self.cells[std::mem::replace(start, end)..end],
-                is_quoted: state == State::Closed,
-            })
+            let text = &self.cells[std::mem::replace(start, end)..end];
+            Some(Cell { text, is_quoted: state == State::Closed })
         })
     }
 
@@ -134,10 +132,8 @@ impl<R: BufRead> Rows<R> {
             if row.text.len() > RECORD_BYTES_MAX {
                 return Err(record_too_long(row.line));
             } else if row.width() >= COLUMNS_MAX {
-                return Err(invalid(format!(
-                    "line {} has more than columns_max = {COLUMNS_MAX} columns",
-                    row.line
-                )));
+                let why = format!("line {} has more than columns_max = {COLUMNS_MAX} columns", row.line);
+                return Err(invalid(why));
             } else if end.is_some() || count == 0 {
                 break;
             }

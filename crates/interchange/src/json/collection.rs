@@ -183,11 +183,8 @@ pub(crate) fn parse_exported(json: &str) -> Result<Value, String> {
         },
         _ => return Err("a collection must have exactly the fields type and elements".to_owned()),
     };
-    Ok(Value {
-        bytes,
-        expires_at_ms: None,
-        part: fields.part.map(|number| Part { kind, number, is_last: fields.last }),
-    })
+    let part = fields.part.map(|number| Part { kind, number, is_last: fields.last });
+    Ok(Value { bytes, expires_at_ms: None, part })
 }
 
 /// Reads the elements of a collection of `kind`, or else the rows of a stream.

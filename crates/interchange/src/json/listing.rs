@@ -148,10 +148,10 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
         let value = match of.json("encoding") {
             None | Some("\"utf8\"") if is_wrapped(object) => wrapped_value(&text)?,
             None | Some("\"utf8\"") => Value::new(text, None),
-            Some("\"base64\"") => Value::new(
-                checked_string(BASE64_STANDARD.decode(text).map_err(|_| "the value is not base64")?)?,
-                None,
-            ),
+            Some("\"base64\"") => {
+                let bytes = BASE64_STANDARD.decode(text).map_err(|_| "the value is not base64")?;
+                Value::new(checked_string(bytes)?, None)
+            }
             Some("\"collection\"") => parse_exported(&text)?,
             Some(other) => {
                 return Err(format!(

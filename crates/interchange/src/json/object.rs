@@ -33,11 +33,8 @@ impl<'a> Object<'a> {
 
     /// The JSON of a field, unless it is missing or null.
     pub(super) fn json(&self, name: &str) -> Option<&'a str> {
-        self.0
-            .iter()
-            .rfind(|(found, _)| found.0 == name)
-            .map(|(_, value)| value.get())
-            .filter(|json| *json != "null")
+        let (_, value) = self.0.iter().rfind(|(found, _)| found.0 == name)?;
+        Some(value.get()).filter(|json| *json != "null")
     }
 
     /// The JSON of the field called `path`, or else of the nested field at `a.b` or at the JSON pointer `/a/b`.

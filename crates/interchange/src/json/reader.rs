@@ -139,11 +139,8 @@ impl Reader<'_> {
         {
             sink(line, Event::Note(note))?;
         }
-        let expected = options
-            .expiry
-            .as_ref()
-            .map(expiry::Expiry::name)
-            .or((self.shape == Shape::Etcd).then_some("value"));
+        let named = options.expiry.as_ref().map(expiry::Expiry::name);
+        let expected = named.or((self.shape == Shape::Etcd).then_some("value"));
         self.seen.with_field += u64::from(expected.is_some_and(|name| object.find(name).is_ok()));
         self.seen.records += 1;
         self.seen.has_open_cursor = false;

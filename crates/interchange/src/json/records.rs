@@ -40,13 +40,8 @@ pub(super) struct Records<R> {
 
 impl<R: BufRead> Records<R> {
     pub(super) fn new(input: R) -> Records<R> {
-        Records {
-            input,
-            layout: Layout::Unknown,
-            array_name: None,
-            lines: LineCounter::default(),
-            record: Vec::new(),
-        }
+        let lines = LineCounter::default();
+        Records { input, layout: Layout::Unknown, array_name: None, lines, record: Vec::new() }
     }
 
     pub(super) fn in_envelopes(input: R, array_name: Option<&'static str>) -> Records<R> {

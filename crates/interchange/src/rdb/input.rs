@@ -24,10 +24,8 @@ impl Input<'_> {
     }
 
     pub(super) fn unexpected(&self, what: &str) -> io::Error {
-        invalid(format!(
-            "it has {what} before byte {}, so it is damaged or of a newer Redis than 8.8",
-            self.offset
-        ))
+        let offset = self.offset;
+        invalid(format!("it has {what} before byte {offset}, so it is damaged or of a newer Redis than 8.8"))
     }
 
     fn take(&mut self, mut count: u64, mut receive: impl FnMut(&[u8])) -> io::Result<()> {
