@@ -19,7 +19,7 @@ use std::time::Duration;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 use quorate_coordinator::{Origin, Tag};
-use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, Limit, Mono, Refusal, SessionId, Trace, mutant};
 use quorate_wire::{Request, Verb};
 
@@ -118,8 +118,9 @@ impl ValueRoom {
     }
 
     /// The same for changes. Those of one key share its value, so they need no limit while all large values fit.
-    fn changes_max(self, large_bytes: u64) -> usize {
-        if large_bytes.saturating_mul(COPIES_PER_CHANGE) <= self.bytes {
+    fn changes_max(self, large_bytes: u64, above_small: u64) -> usize {
+        let all_bytes = large_bytes.max(above_small * VALUE_BYTES_DEFAULT as u64);
+        if all_bytes.saturating_mul(COPIES_PER_CHANGE) <= self.bytes {
             return usize::MAX;
         }
         (self.reads_max(large_bytes) / COPIES_PER_CHANGE as usize).max(READS_MIN)
@@ -185,7 +186,7 @@ impl StartQueue {
         }
     }
 
-    /// Changes what [`StartQueue::new`] and [`Budget::new`] were given. Call [`StartQueue::set_large_bytes`] afterwards.
+    /// Changes what [`StartQueue::new`] and [`Budget::new`] were given. Call [`StartQueue::set_large_values`] afterwards.
     pub fn set_limits(
         &mut self,
         (requests_max, deadline): (usize, Duration),
@@ -197,9 +198,10 @@ impl StartQueue {
     }
 
     /// Sets the total size of the stored values above 1 MiB. It is at least 1 MiB unless all values are known to be small.
-    pub fn set_large_bytes(&mut self, bytes: u64) {
+    /// `above_small` is the number of those that are not.
+    pub fn set_large_values(&mut self, bytes: u64, above_small: u64) {
         (self.reads_max, self.changes_max) =
-            (self.value_room.reads_max(bytes), self.value_room.changes_max(bytes));
+            (self.value_room.reads_max(bytes), self.value_room.changes_max(bytes, above_small));
     }
 
     /// Sets the keyspace that is becoming serial.

@@ -175,9 +175,9 @@ impl Store {
         self.keyspaces.get(&keyspace).is_some_and(|it| it.counts.large_bytes > 0)
     }
 
-    /// Whether none of its values exceeds [`SMALL_VALUE_BYTES_MAX`](quorate_types::limits::SMALL_VALUE_BYTES_MAX).
-    pub fn are_values_small(&self) -> bool {
-        self.keyspaces.usage().above_small == 0
+    /// How many of its values exceed [`SMALL_VALUE_BYTES_MAX`](quorate_types::limits::SMALL_VALUE_BYTES_MAX).
+    pub fn values_above_small(&self) -> u64 {
+        self.keyspaces.usage().above_small
     }
 
     /// The limits of its memory.
@@ -275,7 +275,7 @@ mod tests {
         let are_small = [(1, larger - 1), (2, larger), (3, larger), (4, 1)].map(|(at, bytes)| {
             let record = Record::put(version(at), vec![0; bytes], None);
             let _ = store.apply(KEYSPACE, Token::of(b"k", 0), b"k", &record);
-            store.are_values_small()
+            store.values_above_small() == 0
         });
         assert_eq!(are_small, [true, false, false, true]);
     }

@@ -18,7 +18,8 @@ fn room_for(mib: u64) -> ValueRoom {
 fn fewer_reads_start_only_while_large_values_are_stored_and_fewer_changes_only_if_these_would_not_fit() {
     let (room, large) = (room_for(256), [0, 2, 100, 200].map(|mib: u64| mib << 20));
     assert_eq!(large.map(|bytes| room.reads_max(bytes)), [256, 128, 32, 32]);
-    assert_eq!(large.map(|bytes| room.changes_max(bytes)), [usize::MAX, usize::MAX, usize::MAX, 16]);
+    assert_eq!(large.map(|bytes| room.changes_max(bytes, 0)), [usize::MAX, usize::MAX, usize::MAX, 16]);
+    assert_eq!([1, 1_000].map(|values| room.changes_max(1 << 20, values) < usize::MAX), [false, true]);
 }
 
 fn at(ms: u64) -> Mono {

@@ -189,7 +189,7 @@ impl StoreDriver {
             lost_values: store.lost_values().len(),
             stuck_intents: shard.stuck_intents(state.clock.mono()).count(),
             large_value_bytes: store.large_value_bytes() as usize,
-            has_value_above_small: !store.are_values_small(),
+            values_above_small: store.values_above_small() as usize,
             busy_runners: shard.busy_runners(state.clock.mono()),
         };
         state.storage.set_shard(index, storage);

@@ -55,7 +55,7 @@ pub(crate) struct ShardStorage {
     pub(crate) lost_values: usize,
     pub(crate) stuck_intents: usize,
     pub(crate) large_value_bytes: usize,
-    pub(crate) has_value_above_small: bool,
+    pub(crate) values_above_small: usize,
     pub(crate) busy_runners: usize,
 }
 
@@ -202,8 +202,12 @@ impl Storage {
 
     /// The total size of the values above 1 MiB. It is at least 1 MiB unless all values are small.
     pub(crate) fn large_value_bytes(&self) -> u64 {
-        let are_all_small = self.sum(|it| it.has_value_above_small.into()) == 0;
+        let are_all_small = self.values_above_small() == 0;
         self.sum(|it| it.large_value_bytes).max(if are_all_small { 0 } else { VALUE_BYTES_DEFAULT as u64 })
+    }
+
+    pub(crate) fn values_above_small(&self) -> u64 {
+        self.sum(|it| it.values_above_small)
     }
 
     /// The changes that no checkpoint has taken.

@@ -25,7 +25,7 @@ impl ShardLoop {
             .value_limit
             .large_bytes(self.state.clock.mono())
             .max(self.state.storage.large_value_bytes());
-        self.start_queue.set_large_bytes(bytes);
+        self.start_queue.set_large_values(bytes, self.state.storage.values_above_small());
     }
 
     /// A peer has dialled. It gets the limit before the first pong, so it knows that by the time it counts this node as up.
