@@ -14,22 +14,23 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use bytes::Bytes;
 use quorate_types::{KeyspaceId, Level, Version, decode_text};
 use quorate_wire::transaction::Step;
 use quorate_wire::{RequestBody, ResponseBody};
 use serde::Serialize;
 use serde_json::json;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
+use crate::json_line::push_line;
 use crate::json_request::{self, BATCH, JsonRequest, Parsed};
 use crate::names::Names;
 use crate::outcome::{self, Read};
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply::{self, Text};
-use crate::scan::{array_of, ndjson, push_line};
+use crate::scan::{array_of, ndjson};
 use crate::{body, siblings, transaction};
 
 /// Operations of one batch that run concurrently.
@@ -47,7 +48,8 @@ struct BatchOptions {
 
 /// An operation that was started.
 struct Operation<'a> {
-    key: Bytes,
+    /// The hash of its key. A collision only makes it wait.
+    key: u64,
     /// The request if it is a write, to describe how to repeat it.
     write: Option<RequestBody>,
     pending: PendingRequest<'a>,
@@ -118,8 +120,8 @@ async fn run(
             running.push_back((number, Err(last)));
             break;
         }
-        let key = request.as_ref().ok().map(|(key, _)| key.clone());
-        let same = |one: &Line<'_>| one.1.as_ref().is_ok_and(|one| Some(&one.key) == key.as_ref());
+        let key = request.as_ref().ok().map(|(key, _)| *key);
+        let same = |one: &Line<'_>| one.1.as_ref().is_ok_and(|one| Some(one.key) == key);
         // Taking all answers first lets the next requests reach their shards together.
         let is_answered = |(_, one): &Line<'_>| one.as_ref().is_ok_and(|one| one.pending.is_answered());
         while running.len() >= CONCURRENT_MAX
@@ -207,10 +209,10 @@ async fn add_answer(one: Operation<'_>, answers: &mut Vec<u8>, names: &Names) ->
     Ok(())
 }
 
-/// The key of a line, and its request.
-fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Bytes, RequestBody), Problem> {
-    let (named, step) = operation.into_step()?;
-    let (keyspace, key, level) = (options.keyspace, named.clone(), options.level);
+/// The hash of the key of a line, and its request.
+fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(u64, RequestBody), Problem> {
+    let (key, step) = operation.into_step()?;
+    let (keyspace, hash, level) = (options.keyspace, xxh3_64(&key), options.level);
     let request = match step {
         Step::Get if options.names.with_siblings.contains(&keyspace) => {
             RequestBody::CausalGet { keyspace, key, level, context: Box::default() }
@@ -222,5 +224,5 @@ fn to_request(operation: JsonRequest, options: &BatchOptions) -> Result<(Bytes, 
             return Err(Problem::bad("bad-json", "an increment needs atomic=true"));
         }
     };
-    Ok((named, request))
+    Ok((hash, request))
 }

@@ -30,6 +30,7 @@ use tokio::time::Instant;
 
 use self::filter::Filter;
 use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
+use crate::json_line::push_line;
 use crate::key::{self, BASE64URL};
 use crate::params::{self, Params};
 use crate::problem::Problem;
@@ -277,11 +278,6 @@ impl<'a> Scan<'a> {
         push_line(&mut self.lines, line);
         self.left -= 1;
     }
-}
-
-/// Appends `line` with a newline.
-pub(crate) fn push_line(lines: &mut Vec<u8>, line: &impl Serialize) {
-    lines.extend(crate::json_line::json_line(line).into_bytes());
 }
 
 /// The JSON array of the values in `lines`. JSON writes a line feed within a value as `\n`, so each one ends a value.

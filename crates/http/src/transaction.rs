@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use crate::condition::precondition_failed;
 use crate::frontend::Frontend;
+use crate::json_line::push_line;
 use crate::json_request::{JsonRequest, Parsed};
 use crate::node::Counter;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::reply::{KeyText, ReadBody, Text};
-use crate::scan::push_line;
 use crate::{commands, increment, outcome};
 
 /// Runs `lines` as one transaction, and returns a line with the answer to each.

@@ -61,7 +61,6 @@ use crate::listen::http_node::HttpNode;
 use crate::listen::http_security::HttpSecurity;
 use crate::listen::recovering;
 use crate::listen::thread::ListenerThread;
-use crate::report::peers::PeerReports;
 use crate::shard::settings::shard_config;
 use crate::shard::standby::ThreadPair;
 use crate::shard::storage::StoreDriver;
@@ -276,8 +275,10 @@ impl Replica {
     ) -> Result<(), StartError> {
         let Replica { state, threads, .. } = self;
         let config = &state.settings.current();
-        let node =
-            |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses, peers: PeerReports::default() });
+        let node = |pauses| {
+            let (peers, outbox) = Default::default();
+            Arc::new(HttpNode { state: Arc::clone(state), pauses, peers, outbox })
+        };
         let security = Arc::new(HttpSecurity(Arc::clone(state)));
         if let Some(bound) = http {
             let (info, limits) =

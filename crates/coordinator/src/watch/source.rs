@@ -283,7 +283,8 @@ impl Source {
         if let Some(covered) = pass.covered {
             let earlier = std::mem::replace(&mut self.covered, covered).without(&self.gained);
             let is_of_one_epoch = page.position.epoch == pass.position.epoch;
-            self.gained = if is_of_one_epoch { Partitions::default() } else { self.covered.without(&earlier) };
+            self.gained =
+                if is_of_one_epoch { Partitions::default() } else { self.covered.without(&earlier) };
         }
         self.last_pass = Moment { requests: pass.request, epoch: pass.position.epoch };
         (self.positions.reported, self.is_opening, self.needs_events) = (Some(pass.position), false, false);

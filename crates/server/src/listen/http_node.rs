@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tracing::Span;
 
 use crate::inbox::message::{HttpReply, ShardMessage};
+use crate::mutex::Mutex;
 use crate::report::peers::PeerReports;
 use crate::report::{Snapshot, cluster, exposition, hot_keys, readiness};
 use crate::shard::event_loop::shard_for;
@@ -25,6 +26,8 @@ pub(crate) struct HttpNode {
     /// Whether this listener stops while the node is paused. One that injects faults must be able to end them.
     pub(crate) pauses: bool,
     pub(crate) peers: PeerReports,
+    /// The requests for each shard. They leave together when the tasks that are ready have run, so that a shard wakes only once.
+    pub(crate) outbox: Arc<Mutex<Vec<(usize, ShardMessage)>>>,
 }
 
 impl Node for HttpNode {
@@ -39,7 +42,14 @@ impl Node for HttpNode {
         let is_logged = matches!(request.body, RequestBody::Truncate { .. } | RequestBody::Admin(_));
         let client = is_logged.then(quorate_http::current_client).flatten().map(Box::new);
         let reply = HttpReply { response, runtime: Handle::current(), claim, span: Span::current(), client };
-        self.state.inboxes[shard].push(ShardMessage::HttpRequest(Box::new(request), trace, reply));
+        let mut outbox = self.outbox.lock();
+        if outbox.is_empty() {
+            let (outbox, state) = (Arc::clone(&self.outbox), Arc::clone(&self.state));
+            tokio::spawn(async move {
+                outbox.lock().drain(..).for_each(|(shard, it)| state.inboxes[shard].push(it));
+            });
+        }
+        outbox.push((shard, ShardMessage::HttpRequest(Box::new(request), trace, reply)));
         received
     }
 
