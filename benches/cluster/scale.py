@@ -99,6 +99,8 @@ class GrowingStore:
         unsent, sent = deque(range(self.keys // FILL_KEYS, keys // FILL_KEYS)), deque[int]()
         began = progressed = time.monotonic()
         with self.cluster.connect() as connection:
+            # At this level, an MSET is not a transaction, and takes a small part of the time.
+            connection.call("KV.CONSISTENCY", "WRITE", "ONE")
             while unsent or sent:
                 while unsent and len(sent) < FILL_AHEAD:
                     sent.append(unsent.popleft())
@@ -145,20 +147,20 @@ class GrowingStore:
             write_for(min(PURGE_SECONDS, self.options.seconds))
             return write_for(self.options.seconds)
 
-    def miss_writes(self) -> None:
+    def miss_writes(self, missed: int) -> None:
         """The last node is suspended instead of restarted, so that its repair is not mixed up with its loading."""
         cluster = self.cluster
         alive = cluster.metric("peer_alive")
         cluster.nodes[LAST].send_signal(signal.SIGSTOP)
         cluster.wait_until("a node to be down", lambda: cluster.metric("peer_alive") < alive, every=0.5)
         with cluster.connect() as connection:
-            numbers = random.sample(range(0, self.keys, 2), self.options.missed)
+            numbers = random.sample(range(0, self.keys, 2), missed)
             connection.require(["SET", f"key:{number:012}", VALUE] for number in numbers)
         # By then the first node has given up on these writes, and its link to the suspended node has timed out.
         time.sleep(10)
         cluster.nodes[LAST].send_signal(signal.SIGCONT)
 
-    def repair(self) -> dict[str, float]:
+    def repair(self, missed: int) -> dict[str, float]:
         cluster, latencies = self.cluster, list[float]()
 
         def read(connection: Connection) -> None:
@@ -172,7 +174,7 @@ class GrowingStore:
 
         def repair_once() -> list[float]:
             before = pulled()
-            self.miss_writes()
+            self.miss_writes(missed)
             seconds = cluster.processor_seconds()
             with meanwhile(cluster, read):
                 cluster.wait_until("the repair", lambda: cluster.steer("repair --now"), every=0.5)
@@ -182,7 +184,8 @@ class GrowingStore:
         seconds, records, size = map(median, zip(*(repair_once() for _ in range(self.options.rounds))))
         cluster.steer("keyspace alter default --hinted-handoff true")
         return {
-            f"repair of {self.options.missed:,} missed writes, processor seconds of all nodes": seconds,
+            "missed writes": missed,
+            "their repair, processor seconds of all nodes": seconds,
             "records that it pulled": records,
             "MB that it pulled": size / 1e6,
             "p99 of GET during it, ms": sorted(latencies)[len(latencies) * 99 // 100] * 1000,
@@ -226,19 +229,35 @@ class GrowingStore:
         self.settle()
         figures = {"memory of a node, MiB": mean(self.cluster.resident_bytes()) / 2**20}
         figures[f"{self.options.rate:,} writes a second, % of a core for each node"] = self.steady_percent()
-        figures |= self.repair() | self.restart()
-        report("; ".join(f"{name}: {value:,.2f}" for name, value in figures.items()))
+        figures |= self.repair(self.options.missed) | self.restart()
         return figures
+
+    def measure_repair(self, keys: int) -> dict[str, float]:
+        self.fill(keys)
+        self.settle()
+        return self.repair(keys // 100)
+
+
+def print_growth(options: Options, stack: ExitStack, measure: Callable[[GrowingStore, int], dict[str, float]]) -> None:
+    sizes, store = sorted(map(int, options.keys)), GrowingStore(options, stack)
+    if any(size % FILL_KEYS or size < 2 * options.missed for size in sizes):
+        raise Failure(f"each number of --keys must be a multiple of {FILL_KEYS}, and at least twice --missed")
+    columns = []
+    for size in sizes:
+        columns.append(measure(store, size))
+        report("; ".join(f"{name}: {value:,.2f}" for name, value in columns[-1].items()))
+    rows = ([name, *with_ratios([column[name] for column in columns], 2)] for name in columns[0])
+    print_table(f"Three nodes with a budget of {options.memory_mib:,} MiB each", ["keys", *(f"{size:,}" for size in sizes)], rows)
 
 
 def keys(options: Options, stack: ExitStack) -> None:
     """writes, repair and a restart while three nodes grow to each number of --keys; a tenth of the writes expire"""
-    sizes, store = sorted(map(int, options.keys)), GrowingStore(options, stack)
-    if any(size % FILL_KEYS or size < 2 * options.missed for size in sizes):
-        raise Failure(f"each number of --keys must be a multiple of {FILL_KEYS}, and at least twice --missed")
-    columns = [store.measure(size) for size in sizes]
-    rows = ([name, *with_ratios([column[name] for column in columns], 2)] for name in columns[0])
-    print_table(f"Three nodes with a budget of {options.memory_mib:,} MiB each", ["keys", *(f"{size:,}" for size in sizes)], rows)
+    print_growth(options, stack, GrowingStore.measure)
+
+
+def repair(options: Options, stack: ExitStack) -> None:
+    """the repair of a node that has missed writes to 1 % of the keys, for each number of --keys"""
+    print_growth(options, stack, GrowingStore.measure_repair)
 
 
 def sent_bytes(cluster: Quorate) -> int:
@@ -361,4 +380,4 @@ def outage(options: Options, stack: ExitStack) -> None:
 
 if __name__ == "__main__":
     sizes = {"keys": ["4000000", "40000000"], "nodes": ["3", "12", "36"], "memory_mib": 4096, "outage_memory_mib": 64}
-    run(__doc__, [keys, nodes, outage], None, seconds=60.0, minutes=30.0, rate=500, jobs=200, missed=1000, rounds=3, **sizes)
+    run(__doc__, [keys, nodes, outage, repair], 3, seconds=60.0, minutes=30.0, rate=500, jobs=200, missed=1000, rounds=3, **sizes)
