@@ -26,6 +26,9 @@ use crate::rounds::{BUCKETS_MAX, Batches, RECORDS_PER_STEP, Rounds, differing};
 use crate::sources::Sources;
 use crate::status::{BucketReport, RepairStatus};
 
+/// Surpluses are forgotten after so many intervals. One is wrong if a record arrived during its pull, and was lost to damage later.
+const SURPLUS_INTERVALS: u32 = 6;
+
 /// Settings of anti-entropy for a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepairConfig {
@@ -74,6 +77,8 @@ pub struct AntiEntropy {
     config: RepairConfig,
     rounds: Rounds,
     pulls: Pulls,
+    /// When the surpluses of `pulls` were last forgotten.
+    surpluses_since: Mono,
     sources: Sources,
     proofs: Proofs,
     purges: Purges,
@@ -93,6 +98,7 @@ impl AntiEntropy {
             config,
             rounds: Rounds::default(),
             pulls: Pulls::new(Budget::new(config.bytes_per_second)),
+            surpluses_since: Mono(0),
             sources: Sources::new(node, config.interval),
             proofs: Proofs::default(),
             purges: Purges::default(),
@@ -132,6 +138,10 @@ impl AntiEntropy {
         self.has_changed = false;
         if let Some(batches) = self.rounds.begin(now, self.config.interval, self.node, replica) {
             self.compare_sums(batches, replica, out);
+        }
+        if now.mono.since(self.surpluses_since) >= SURPLUS_INTERVALS * self.config.interval {
+            self.surpluses_since = now.mono;
+            self.pulls.surpluses.clear();
         }
         let written = self.rounds.written(before(now, self.config.settle));
         let purges = &self.purges;

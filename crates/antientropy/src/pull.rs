@@ -18,15 +18,18 @@ use quorate_wire::{FullIf, Outline, Outlined, PageResult, ReadResult};
 
 use crate::effect::{Answer, Applied, PullScope, PurgedSiblings, Request, Source};
 use crate::replica::Replica;
+use crate::rounds::RECORDS_PER_STEP;
 
 /// Most reads in flight per pull.
 const READS_MAX: usize = 64;
 /// Larger values are read alone, which limits the bytes in flight.
 const SMALL_VALUE_BYTES: u32 = 64 << 10;
 /// One more request for a list of keys costs about as much as so many more keys in a list.
-const REQUEST_KEYS: usize = 64;
+const REQUEST_KEYS: usize = 32;
 /// Ranges are joined up to this many records, which one answer can list.
 const JOINED_RECORDS_MAX: usize = 4_096;
+/// The records of a range in a bucket with many differences. Digests and keys then take the fewest bytes if 1 % differ.
+const FINE_RANGE_RECORDS: usize = 8;
 
 /// A pull of one bucket from one replica.
 #[derive(Debug)]
@@ -61,6 +64,9 @@ pub(crate) struct Pull {
     pub(crate) is_source_behind: bool,
     /// Keys that the replica listed in the current range.
     listed: BTreeSet<Bytes>,
+    /// The local digest less that of the replica, as long as nothing was fetched.
+    pub(crate) surplus: Option<u128>,
+    last_surplus: Option<u128>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -113,7 +119,15 @@ impl Pull {
             has_failed: false,
             is_source_behind: false,
             listed: BTreeSet::new(),
+            surplus: None,
+            last_surplus: None,
         }
+    }
+
+    /// The last pull has found that only the other replica lacks something. One digest shows whether that is still so.
+    pub(crate) fn expect_surplus(&mut self, surplus: u128) {
+        self.last_surplus = Some(surplus);
+        self.step = Step::Ranges(RangeCount::WHOLE);
     }
 
     /// The next request that may be sent now, with its key if it has one.
@@ -181,6 +195,7 @@ impl Pull {
         answer: Answer,
     ) -> Vec<(Bytes, Record)> {
         self.open -= 1;
+        self.surplus.take_if(|_| !matches!(answer, Answer::Outlined(_)));
         if matches!(answer, Answer::Outlined(Outlined::RangesWithVotes { .. }))
             && self.scope != PullScope::Settled
         {
@@ -315,18 +330,23 @@ impl Pull {
         let pairs = (0..=u8::MAX).zip(ours.iter().zip(theirs));
         let ranges: Vec<u8> =
             pairs.filter(|(_, (ours, theirs))| ours != theirs).map(|(range, _)| range).collect();
-        self.step = match ranges.len() {
-            0 => Step::Done,
-            _ if replica.records(self.bucket) == 0 || replica.is_new(self.bucket) => {
-                Step::Page(PageStart::First)
-            }
-            _ if cut == RangeCount::WHOLE && best_cut(replica, self.bucket) != cut => {
-                Step::Ranges(best_cut(replica, self.bucket))
-            }
-            _ => {
-                let (cut, ranges) = cheapest_listing(cut, &ranges, replica.records(self.bucket));
-                Step::Keys { cut, ranges, after: None }
-            }
+        // Digests are sums over records. So an equal surplus means that the same records differ, whatever both have got since.
+        let sum = |digests: &[u128]| digests.iter().copied().fold(0, u128::wrapping_add);
+        let surplus = sum(&ours).wrapping_sub(sum(theirs));
+        let is_known = self.last_surplus == Some(surplus);
+        self.surplus = (surplus != 0).then_some(surplus);
+        let records = replica.records(self.bucket);
+        self.step = if ranges.is_empty() || is_known {
+            Step::Done
+        } else if records == 0 || replica.is_new(self.bucket) {
+            Step::Page(PageStart::First)
+        } else if cut == RangeCount::WHOLE && best_cut(replica, self.bucket) != cut {
+            Step::Ranges(best_cut(replica, self.bucket))
+        } else if let Some(finer) = finer_cut(cut, ranges.len(), records) {
+            Step::Ranges(finer)
+        } else {
+            let (cut, ranges) = cheapest_listing(cut, &ranges, records);
+            Step::Keys { cut, ranges, after: None }
         };
         Vec::new()
     }
@@ -416,6 +436,15 @@ impl Pull {
 fn best_cut(replica: &dyn Replica, bucket: BucketId) -> RangeCount {
     RangeCount::of_at_least((2 * replica.records(bucket)).isqrt().max(1))
         .min(replica.finest_cheap_cut(bucket))
+}
+
+/// The cut to compare next, if half of the ranges or more are `differing`, and it has at least four times as many.
+///
+/// Both replicas read all records for its digests, in one step. That still costs less than a list of half of the keys.
+fn finer_cut(cut: RangeCount, differing: usize, records: usize) -> Option<RangeCount> {
+    let finer = RangeCount::of_at_least(records / FINE_RANGE_RECORDS);
+    let is_worthwhile = 2 * differing >= cut.ranges() && finer.ranges() >= 4 * cut.ranges();
+    (is_worthwhile && records <= RECORDS_PER_STEP).then_some(finer)
 }
 
 /// The ranges to list so that those of `differing` are covered. If many differ, fewer and wider ones save requests.

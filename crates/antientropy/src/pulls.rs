@@ -47,6 +47,9 @@ pub(crate) struct PullRequest {
 pub(crate) struct Pulls {
     waiting: BTreeMap<(BucketId, NodeId), PullScope>,
     active: BTreeMap<u64, Pull>,
+    /// What the repairs that found nothing to fetch have left. Without it, each round would list the same keys again until the
+    /// other replica has caught up.
+    pub(crate) surpluses: BTreeMap<(BucketId, NodeId), u128>,
     next: u64,
     budget: Budget,
     window: Window,
@@ -61,6 +64,7 @@ impl Pulls {
         Pulls {
             waiting: BTreeMap::new(),
             active: BTreeMap::new(),
+            surpluses: BTreeMap::new(),
             next: 0,
             budget,
             window: Window::default(),
@@ -116,7 +120,11 @@ impl Pulls {
             taken += slots(replica, from);
             begun.push(Pull::new(replica, bucket, from, scope, as_of(bucket, scope)));
         }
-        for pull in begun {
+        for mut pull in begun {
+            let surplus = self.surpluses.remove(&(pull.bucket, pull.from));
+            if let Some(surplus) = surplus.filter(|_| pull.scope == PullScope::Settled) {
+                pull.expect_surplus(surplus);
+            }
             self.waiting.remove(&(pull.bucket, pull.from));
             self.next += 1;
             self.active.insert(self.next, pull);
@@ -193,6 +201,9 @@ impl Pulls {
             let Some(is_complete) = pull.ended() else { return true };
             let Pull { bucket, from, scope, records, sealed, purged, votes_purged, is_source_behind, .. } =
                 *pull;
+            if let Some(surplus) = pull.surplus.filter(|_| is_complete && scope == PullScope::Settled) {
+                self.surpluses.insert((bucket, from), surplus);
+            }
             let pulled = Pulled {
                 bucket,
                 from,
