@@ -115,7 +115,7 @@ pub struct Pulled {
     pub records: u64,
     /// Up to when that replica has sealed the bucket.
     pub sealed: Timestamp,
-    /// Up to when it has purged the bucket; only for a pull of everything.
+    /// Up to when it has purged the bucket; not for a pull of settled records.
     pub purged: Timestamp,
     /// The same for its votes.
     pub votes_purged: Timestamp,
@@ -140,6 +140,8 @@ pub enum Source {
 pub enum PullScope {
     /// Records written some seconds ago or earlier: newer ones are still being replicated.
     Settled,
+    /// No records, only [`Pulled::purged`].
+    PurgeMark,
     /// Everything: this replica may lack recently acknowledged writes.
     Everything(Source),
 }

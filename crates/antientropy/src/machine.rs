@@ -160,6 +160,12 @@ impl AntiEntropy {
         self.has_changed = true;
     }
 
+    /// Asks a complete replica up to when it has purged a bucket; [`Effect::Pulled`] reports that.
+    pub fn pull_purge_mark(&mut self, bucket: BucketId, from: NodeId) {
+        self.pulls.want(bucket, from, PullScope::PurgeMark);
+        self.has_changed = true;
+    }
+
     /// Cancels the pulls of a bucket; their end is not reported.
     pub fn cancel_pulls(&mut self, bucket: BucketId) {
         self.pulls.cancel(bucket);

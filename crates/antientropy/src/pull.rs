@@ -96,8 +96,8 @@ impl Pull {
         as_of: AsOf,
     ) -> Pull {
         // A remote replica is pulled last, so it is often equal by then, which one digest shows.
-        let step =
-            Step::Ranges(if replica.is_remote(from) { RangeCount::WHOLE } else { best_cut(replica, bucket) });
+        let is_one_enough = replica.is_remote(from) || scope == PullScope::PurgeMark;
+        let step = Step::Ranges(if is_one_enough { RangeCount::WHOLE } else { best_cut(replica, bucket) });
         let keys = VecDeque::new();
         Pull {
             bucket,
@@ -197,7 +197,7 @@ impl Pull {
         self.open -= 1;
         self.surplus.take_if(|_| !matches!(answer, Answer::Outlined(_)));
         if matches!(answer, Answer::Outlined(Outlined::RangesWithVotes { .. }))
-            && self.scope != PullScope::Settled
+            && matches!(self.scope, PullScope::Everything(_))
         {
             self.votes = Some(PageStart::First);
         }
@@ -336,7 +336,7 @@ impl Pull {
         let is_known = self.last_surplus == Some(surplus);
         self.surplus = (surplus != 0).then_some(surplus);
         let records = replica.records(self.bucket);
-        self.step = if ranges.is_empty() || is_known {
+        self.step = if ranges.is_empty() || is_known || self.scope == PullScope::PurgeMark {
             Step::Done
         } else if records == 0 || replica.is_new(self.bucket) {
             Step::Page(PageStart::First)

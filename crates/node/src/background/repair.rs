@@ -22,13 +22,13 @@ use quorate_store::log::PartitionMark;
 use quorate_store::{Access, Ticket};
 use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp};
 use quorate_wire::{
-    Compare, CompareSum, Difference, DifferenceKind, IfBehind, Inventory, OutlineRequest, Outlined,
+    Aside, Compare, CompareSum, Difference, DifferenceKind, IfBehind, Inventory, OutlineRequest, Outlined,
     PeerMessage, Stage,
 };
 
 use self::requests::{ANSWER_WAIT, ENTRIES_MAX, message};
 use self::shard_replica::ShardReplica;
-use self::transfers::Transfers;
+use self::transfers::{EarlyPurge, Transfers};
 use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -125,6 +125,11 @@ impl Job for Repair {
                 }
                 if new.topology.voids_proofs_of(&old.topology) {
                     self.with_machine(cx, replica, |machine, _, _, effects| machine.forget_proofs(effects));
+                }
+                if old.topology.aside() == Some(Aside::Returning(cx.config.node))
+                    && new.topology.aside() == Some(Aside::Away(cx.config.node))
+                {
+                    self.transfers.early_purge = EarlyPurge::Wanted;
                 }
                 if new.topology != old.topology
                     || new.is_disk_registered != old.is_disk_registered

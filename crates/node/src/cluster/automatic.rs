@@ -9,6 +9,7 @@ use quorate_wire::{
 
 use super::AgreementDriver;
 use super::admin::{check_ordered_index_fits, plan};
+use super::aside::Returns;
 use super::conversion::{Reports, converts};
 use super::stand_ins::LastStandIn;
 use crate::context::Context;
@@ -25,6 +26,7 @@ pub(super) struct Automatic {
     indispensable: (u64, Vec<NodeId>),
     pub(super) last_stand_in: Option<LastStandIn>,
     pub(super) conversion: Reports,
+    pub(super) returns: Returns,
 }
 
 impl Automatic {
@@ -36,6 +38,7 @@ impl Automatic {
             indispensable: (0, Vec::new()),
             last_stand_in: None,
             conversion: Reports::default(),
+            returns: Returns::default(),
         }
     }
 

@@ -36,6 +36,7 @@ mod sequences;
 mod serial_starts;
 mod shipped;
 mod slow;
+mod slow_return;
 mod testkit;
 mod topology;
 mod transactions;

@@ -79,6 +79,8 @@ struct Transfer {
     sealed: Timestamp,
     purged: Timestamp,
     votes_purged: Timestamp,
+    /// The lowest purge mark that a source has reported for an [`EarlyPurge`].
+    lowest_mark: Timestamp,
     one_source: Option<Box<OneSource>>,
 }
 
@@ -102,6 +104,7 @@ impl Transfer {
             sealed: Timestamp(0),
             purged: Timestamp(0),
             votes_purged: Timestamp(0),
+            lowest_mark: Timestamp(u64::MAX),
             one_source: None,
         }
     }
@@ -115,9 +118,25 @@ impl Transfer {
         }
     }
 
+    fn is_pulling(&self) -> bool {
+        self.sources.values().any(|other| other.is_pulling)
+    }
+
     fn are_all_incomplete(&self) -> bool {
         !self.is_early && self.sources.values().all(|other| other.refusals >= BEHIND_AFTER)
     }
+}
+
+/// After its return was interrupted, a member purges its outdated buckets as far as its sources have, before it pulls any.
+///
+/// Otherwise the deletions that it takes meanwhile would fill its memory. They would also make all buckets differ, so that each attempt
+/// would end at the same place.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum EarlyPurge {
+    #[default]
+    Unneeded,
+    Wanted,
+    Running,
 }
 
 /// The buckets being pulled, and those that wait for the step that ends their move.
@@ -127,6 +146,7 @@ pub(super) struct Transfers {
     due: Mono,
     /// From when on early transfers may pull.
     early_from: Option<Mono>,
+    pub(super) early_purge: EarlyPurge,
 }
 
 impl Transfers {
@@ -211,6 +231,10 @@ impl Transfers {
             return self.due = early_from;
         }
         self.due = cx.now.mono + RETRY;
+        self.poll_early_purge(cx, replica, machine);
+        if self.early_purge == EarlyPurge::Running {
+            return;
+        }
         let topology = cx.topology.current();
         let mut pulled = Vec::new();
         for (&bucket, transfer) in &mut self.buckets {
@@ -232,6 +256,26 @@ impl Transfers {
         }
     }
 
+    fn poll_early_purge(&mut self, cx: &Context, replica: &LocalReplica, machine: &mut AntiEntropy) {
+        let is_returning = cx.topology.current().aside() == Some(Aside::Returning(cx.config.node));
+        if self.early_purge == EarlyPurge::Wanted && is_returning {
+            self.early_purge = EarlyPurge::Running;
+            for (bucket, transfer) in self.buckets.iter_mut().filter(|it| cx.topology.is_outdated(*it.0)) {
+                for (from, other) in &mut transfer.sources {
+                    other.is_pulling = true;
+                    machine.pull_purge_mark(*bucket, *from);
+                }
+            }
+        }
+        // The pulls wait until the purges are applied, so that no deletion keeps a value out and is dropped afterwards.
+        if self.early_purge == EarlyPurge::Running
+            && !replica.seals.is_purging()
+            && !self.buckets.values().any(Transfer::is_pulling)
+        {
+            self.early_purge = EarlyPurge::Unneeded;
+        }
+    }
+
     /// A pull has ended.
     pub(super) fn on_source_pulled(
         &mut self,
@@ -247,7 +291,18 @@ impl Transfers {
             & topology.replicas(placed(topology, bucket)).contains(&cx.config.node);
         let transfer = self.buckets.get_mut(&bucket).filter(|_| pulled.scope != PullScope::Settled);
         let Some(transfer) = transfer.filter(|transfer| transfer.sources.contains_key(&from)) else { return };
-        if pulled.is_complete {
+        if pulled.scope == PullScope::PurgeMark {
+            transfer.sources.insert(from, SourceReplica::default());
+            // A failed pull reports zero. Above the mark of any source, a pull from it would neither bring a deletion nor infer it.
+            // Up to the lowest mark, the pulls that follow delete what the sources lack, and bring all that they have.
+            transfer.lowest_mark = transfer.lowest_mark.min(pulled.purged);
+            let (BucketId { keyspace, partition }, through) = (bucket, transfer.lowest_mark);
+            let is_new = through > replica.store().purged(keyspace, partition);
+            if is_new && !transfer.is_pulling() && replica.storage.check_log().is_ok() {
+                let mark = PartitionMark { keyspace, partition, through };
+                replica.seals.append_purge(&mut replica.storage, mark, cx.out);
+            }
+        } else if pulled.is_complete {
             crash_point!("transfer.pulled");
             transfer.phase = Phase::Pulling;
             transfer.sealed = transfer.sealed.max(pulled.sealed);
