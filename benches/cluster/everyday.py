@@ -3,6 +3,7 @@
 
 An operation is what a library sends in one packet. Each connection has one in progress, on a random key. Each burst is charged with the
 work that it leaves behind: a checkpoint and its merges, or the rewrite of Redis' log that it has started. An error reply is a failure.
+Reads are also measured on four nodes with three copies, through the node that has no copy of the key. That time is the sum of all four.
 --earlier is the folder of another build. --only selects the rows that match one of its patterns, such as 'HSET, 100 fields' or '^Z'.
 """
 
@@ -19,9 +20,12 @@ from pathlib import Path
 from statistics import geometric_mean
 
 from bursts import Bursts, Options, in_turn, print_table, run, with_ratios
+from documents import fields_of
 from servers import Command, Connection, Failure, Peer, Quorate, Server, encode, fetch, wait_for
 
 KINDS = {"ordinary": "", "serial": "serial = true"}
+# The name of the cluster that is read through a node without a copy, and the size of that cluster.
+NO_COPY, NO_COPY_NODES = "4 nodes, no copy", 4
 NOISE = random.Random(0).randbytes(4 << 20)
 COUNT_REQUEST = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return n"
 COUNT_REQUEST_SHA = sha1(COUNT_REQUEST.encode()).hexdigest()
@@ -142,6 +146,15 @@ def start(options: Options, stack: ExitStack) -> list[Server]:
     return servers
 
 
+def key_names(server: Server) -> Iterator[str]:
+    """In the cluster `NO_COPY`, these are only the keys of which the node of the clients has no copy."""
+    with server.connect() as connection:
+        for name in (f"key:{number:08}" for number in itertools.count()):
+            replicas = fields_of(connection.call("KV.EXPLAIN", name))[b"replicas"] if server.name == NO_COPY else []
+            if all(fields_of(replica)[b"node"].split()[0] != b"n0" for replica in replicas):
+                yield name
+
+
 def finish_writes(server: Server) -> None:
     """Returns when the server has written its checkpoint or rewritten its log, and is idle."""
 
@@ -200,19 +213,24 @@ def measure(options: Options, family: Family, size: int) -> Iterator[tuple[str, 
         return
     with ExitStack() as stack:
         servers = start(options, stack)
-        keys = {server: [Key(f"key:{number:08}", size) for number in range(family.keys_by_size[size])] for server in servers}
-        clients = {server: [stack.enter_context(server.connect()) for _ in range(options.clients)] for server in servers}
-        fills = [family.fill(key) for key in keys[servers[0]]]
-        for server in servers:
+        readers = [*servers]
+        if labels.keys() & family.reads.keys():
+            readers.append(Quorate(stack, NO_COPY, options.binaries, NO_COPY_NODES))
+        count = family.keys_by_size[size]
+        keys = {server: [Key(name, size) for name in itertools.islice(key_names(server), count)] for server in readers}
+        clients = {server: [stack.enter_context(server.connect()) for _ in range(options.clients)] for server in readers}
+        for server in readers:
+            fills = [family.fill(key) for key in keys[server]]
             server.call("SCRIPT", "LOAD", COUNT_REQUEST)
             for first in range(0, len(fills), options.clients):
                 send(clients[server], fills[first : first + options.clients])
             finish_writes(server)
         for name, label in labels.items():
             print(label, file=sys.stderr)
-            operation, costs = (family.reads | family.writes)[name], {server.name: Cost() for server in servers}
+            measured = readers if name in family.reads else servers
+            operation, costs = (family.reads | family.writes)[name], {server.name: Cost() for server in measured}
             merged = {server: merge_seconds(server) for server in servers}
-            for server in in_turn(options, servers):
+            for server in in_turn(options, measured):
                 cost = costs[server.name]
                 cost.log_bytes -= log_bytes(server)
                 cost.processor_seconds -= server.processor_seconds() - merge_seconds(server)
@@ -240,14 +258,16 @@ def loads(options: Options, _: ExitStack) -> None:
         results.update(sorted(measured, key=lambda row: row[0].split(",")[0]))
     if not results:
         raise Failure("--only matches no load")
-    names = list(next(iter(results.values())))
+    names = [name for name in next(iter(results.values())) if name != NO_COPY]
     means = {name: geometric_mean(costs[name].processor_us() for costs in results.values()) for name in names}
-    rows = [["**geometric mean**", *with_ratios(list(means.values()), 1), ""]]
+    rows = [["**geometric mean**", *with_ratios(list(means.values()), 1), "", ""]]
     for label, costs in results.items():
         logged = [round(costs[name].log_bytes / costs[name].requests) for name in names[1:]]
         times = with_ratios([cost.processor_us() for cost in costs.values()], 1)
+        if NO_COPY not in costs:
+            times.append("")
         rows.append([label, *times, " / ".join(f"{count:,}" for count in logged) if any(logged) else ""])
-    print_table("Processor time per operation in µs (ratio to Redis)", ["", *names, f"log bytes: {' / '.join(names[1:])}"], rows)
+    print_table("Processor time per operation in µs (ratio to Redis)", ["", *names, NO_COPY, f"log bytes: {' / '.join(names[1:])}"], rows)
     if options.earlier:
         ratios = [f"{means[kind] / means[f'{kind}, earlier']:.2f}" for kind in KINDS]
         print_table("Geometric mean, as a multiple of that of the earlier build", list(KINDS), [ratios])
