@@ -5,6 +5,7 @@ It fails if a request fails or a value is wrong; no figure decides that. --kinds
 The part `kvrocks` looks for that program in PATH. TMPDIR must be on a disk, with room for 100 budgets at the default multiple.
 """
 
+import itertools
 import os
 import random
 import shutil
@@ -14,12 +15,17 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from threading import Event
+from typing import TypeVar
 
 from bursts import Options, in_turn, print_table, run
 from documents import BLOCK, Documents, DocumentsWithSiblings, Work, key_of
-from servers import Failure, Peer, Quorate, Server, output_of
+from servers import Connection, Failure, Peer, Quorate, Server, encode, output_of
 
 KINDS = {"ordinary": "", "siblings": 'conflict = "siblings"', "serial": "serial = true"}
 VALUE_BYTES_MIN = 200
@@ -37,10 +43,14 @@ HOT_SHARE = 0.1
 WARMING_READS = 2
 COLD_KEYS_MAX = 200
 REPLACED = 2
+# So many clients of one node each ask for a large value at the same moment.
+READERS = 1000
 FIT_VALUE_BYTES = 1000
 FIT_BATCH_KEYS = 1000
 PEER_VALUE_BYTES = 4000
 PEER_BURST_KEYS = 4000
+
+Client = TypeVar("Client")
 
 
 class Overdue(Exception):
@@ -107,6 +117,23 @@ def draw_sizes(total: float, largest: int) -> list[int]:
     return sizes
 
 
+def send_http_get(client: HTTPConnection, key: str) -> None:
+    client.request("GET", f"/api/v1/store/{key}", headers={"Accept": "application/octet-stream"})
+
+
+def receive_http_value(client: HTTPConnection, key: str) -> bytes:
+    """Repeats a request that is refused as overloaded. A closed connection is a failure."""
+    while True:
+        response = client.getresponse()
+        body = response.read()
+        if response.will_close or response.status not in (HTTPStatus.OK, HTTPStatus.TOO_MANY_REQUESTS):
+            raise Failure(f"GET {key} has the status {response.status}, or closes its connection: {body[:200]!r}")
+        if response.status == HTTPStatus.OK:
+            return body
+        time.sleep(float(response.getheader("Retry-After", "1")))
+        send_http_get(client, key)
+
+
 class Steps:
     """Three nodes with one keyspace, and what happens to them."""
 
@@ -134,6 +161,8 @@ class Steps:
             "replaced disk": self.replace_disk,
             "join": self.cluster.add_node,
             "reads again": lambda: self.send_share(self.documents.read, 1),
+            f"{READERS:,} Redis readers": self.read_together_by_redis,
+            f"{READERS:,} HTTP readers": self.read_together_by_http,
         }
 
     def send_share(self, work: Work, share: float) -> None:
@@ -176,6 +205,46 @@ class Steps:
         self.cluster.start_node(REPLACED)
         wait_until_complete(self.cluster)
         self.cluster.steer("repair --now")
+
+    def read_together_by_redis(self) -> None:
+        def send(client: Connection, key: str) -> None:
+            client.socket.sendall(encode(["GET", key]))
+
+        with ExitStack() as stack:
+            clients = [stack.enter_context(self.cluster.connect()) for _ in range(READERS)]
+            self.read_together(clients, send, lambda client, _: client.reply() or b"")
+
+    def read_together_by_http(self) -> None:
+        with ExitStack() as stack:
+            clients = [stack.enter_context(self.cluster.connect_http()) for _ in range(READERS)]
+            for client in clients:
+                client.connect()
+            self.read_together(clients, send_http_get, receive_http_value)
+
+    def read_together(self, clients: Sequence[Client], send: Callable[[Client, str], None], receive: Callable[[Client, str], bytes]) -> None:
+        """Each client asks for one of the largest values. It reads the reply in a thread of its own, so it waits for no other client."""
+        documents = self.documents
+        single = [number for number in documents.numbers if len(documents.offsets[number]) == 1]
+        largest = max(documents.sizes[number] for number in single)
+        reads = list(zip(clients, itertools.cycle(number for number in single if documents.sizes[number] >= largest / 2)))
+        are_sent = Event()
+
+        def check(client: Client, number: int) -> None:
+            are_sent.wait()
+            documents.check(number, [receive(client, key_of(number))])
+
+        threads = ThreadPoolExecutor(len(reads))
+        try:
+            checks = [threads.submit(check, client, number) for client, number in reads]
+            for client, number in reads:
+                send(client, key_of(number))
+            are_sent.set()
+            for ended in checks:
+                ended.result()
+        finally:
+            are_sent.set()
+            # After a failure, the other threads end with their connections.
+            threads.shutdown(wait=False)
 
     def idle_bytes(self) -> int:
         wait_until_idle(self.cluster)
@@ -235,7 +304,7 @@ class Steps:
             try:
                 with time_limit(options):
                     cells = self.measure(step)
-            except (Failure, OSError, subprocess.TimeoutExpired) as error:
+            except (Failure, OSError, HTTPException, subprocess.TimeoutExpired) as error:
                 yield [name, "FAILED"]
                 log = (self.cluster.folder / "log").read_text(errors="replace").splitlines()
                 codes = [process.poll() for process in self.cluster.processes]
@@ -256,7 +325,7 @@ def print_steps(options: Options, stack: ExitStack, kind: str) -> None:
 
 
 def steps(options: Options, _: ExitStack) -> None:
-    """the memory and the reads from disk of three nodes after each step from a load to a join, for each of --kinds"""
+    """the memory and the reads from disk of three nodes after each step, such as a load or a join, for each of --kinds"""
     if not options.kinds or set(options.kinds) - set(KINDS):
         raise Failure(f"--kinds takes some of: {' '.join(KINDS)}")
     if options.multiple < 2 * HOT_SHARE:
