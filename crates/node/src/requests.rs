@@ -188,8 +188,11 @@ impl Causal {
         }
         let values = write.value.take().map(|value| Sibling { version, dot, value, expires_at_ms });
         let record = Siblings { values: values.into_iter().collect(), context }.into_record(version);
-        (write.value, write.part) =
-            (record.value, RecordPart::Siblings { expiry: record.expiry, wants_context });
+        // The write stays in memory until its slowest replica has it, and counts there for the lengths of key and value. Without these
+        // copies it would take three times as much: the key keeps the client's whole request, and encoding has doubled the buffer.
+        write.head.key = Bytes::copy_from_slice(&write.head.key);
+        write.value = record.value.as_deref().map(Bytes::copy_from_slice);
+        write.part = RecordPart::Siblings { expiry: record.expiry, wants_context };
     }
 }
 
