@@ -17,7 +17,7 @@ counters! {
     eviction_marks,
     /// Writes that read their key first: changes of an expiry, puts that keep one.
     reads_first,
-    /// Writes that waited for the clock's ceiling.
+    /// Writes that waited for the clock's ceiling, or for a checkpoint that was behind.
     clock_parked,
     /// Ceilings of the clock that were made durable.
     clock_ceilings,

@@ -32,7 +32,7 @@ pub struct Wait {
 pub enum WaitedFor {
     /// The queue of the shard that owns its key.
     Shard,
-    /// A clock ceiling that was not durable yet.
+    /// A clock ceiling that was not durable yet, or a checkpoint that was behind.
     ClockCeiling,
     /// The replicas, for the read that precedes the write.
     ReadFirst(Replies),

@@ -1,4 +1,5 @@
-//! Gives writes their versions. A write is parked while the clock has no durable ceiling above its timestamp.
+//! Gives writes their versions. A write is parked while the clock has no durable ceiling above its timestamp, and while
+//! the earlier writes of this shard's clients pile up before its checkpoint.
 
 use std::collections::VecDeque;
 
@@ -14,7 +15,10 @@ use crate::replica::LocalReplica;
 use crate::slow::WaitedFor;
 use crate::timers::earliest;
 
-/// A write that waits for a clock ceiling, and since when. It waits until its deadline at most.
+/// About the memory of an answered write beside its key and value.
+const STRAGGLER_BYTES: usize = 512;
+
+/// A write that waits for a clock ceiling or the end of a pause, and since when. It waits until its deadline at most.
 ///
 /// Its timestamp is taken from the wall time at which it arrived: a slow disk may make a ceiling durable only after
 /// the clock has passed it.
@@ -51,6 +55,8 @@ pub(super) struct Stamps {
     parked: VecDeque<Parked>,
     /// No deadline of a parked write is earlier.
     due: Option<Mono>,
+    /// See [`Requests::pace_writes`].
+    is_paused: bool,
 }
 
 impl Stamps {
@@ -59,10 +65,16 @@ impl Stamps {
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
-        self.due.filter(|_| !self.parked.is_empty())
+        let first = self.parked.front()?;
+        if self.is_paused { Some(self.pause_end(first)) } else { self.due }
     }
 
-    /// Issues a version larger than `above`. `None`: the write must wait for a clock ceiling, behind earlier ones, so
+    /// Until then every parked write has at least half of its time left. `first` is the oldest.
+    fn pause_end(&self, first: &Parked) -> Mono {
+        first.since.mono + self.due.map(|due| due.since(first.since.mono) / 2).unwrap_or_default()
+    }
+
+    /// Issues a version larger than `above`. `None`: the write must be parked, behind earlier ones, so
     /// that a client's writes keep their order.
     pub(super) fn issue(&self, cx: &mut Context, above: Option<Version>) -> Result<Option<Version>, Refusal> {
         cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters)?;
@@ -74,7 +86,7 @@ impl Stamps {
             let issued = cx.clock.issue_future(cx.now, above).map(version);
             return issued.ok_or_else(|| cx.clock.refusal_as_behind(cx.now, above));
         }
-        if !self.parked.is_empty() {
+        if !self.parked.is_empty() || self.is_paused {
             return Ok(None);
         }
         cx.clock
@@ -88,7 +100,7 @@ impl Stamps {
             return Err(exhausted("clock_ceiling"));
         }
         cx.counters.clock_parked += 1;
-        self.due = earliest(&[self.next_timer(), what.deadline()]);
+        self.due = earliest(&[self.due.filter(|_| !self.parked.is_empty()), what.deadline()]);
         self.parked.push_back(Parked { what, since: cx.now });
         Ok(())
     }
@@ -121,10 +133,26 @@ impl Requests {
         self.coordinator.on_stamp(cx.now, cx.peers, handle, stamp, &mut self.effects);
     }
 
-    /// A clock ceiling is durable: starts the writes that waited for it. The coordinator rejects those whose deadline
-    /// has passed.
+    /// Parks new writes while the replica waits for a checkpoint, and the started ones hold more than that checkpoint makes room for.
+    ///
+    /// The other replicas can answer a write without this one. Its client would then go on at their speed, and all its writes would
+    /// stay in memory here. A pause only slows clients down, because it ends before it would cause a refusal.
+    #[cold]
+    pub(crate) fn pace_writes(&mut self, cx: &mut Context, replica: &LocalReplica) {
+        let in_flight = self.coordinator.in_flight();
+        let held_bytes = in_flight.load.bytes as usize + in_flight.stragglers * STRAGGLER_BYTES;
+        let parked = &self.stamps.parked;
+        self.stamps.is_paused = replica.awaits_checkpoint()
+            && held_bytes > replica.store().limits().changes_bytes_max
+            && parked.len() < cx.config.limits.clock_parked_max / 2
+            && parked.front().is_none_or(|first| cx.now.mono < self.stamps.pause_end(first));
+        self.unpark(cx);
+    }
+
+    /// Starts the parked writes that have a durable clock ceiling, unless writes are paused. The coordinator rejects those whose
+    /// deadline has passed.
     pub(crate) fn unpark(&mut self, cx: &mut Context) {
-        while let Some(parked) = self.stamps.parked.pop_front() {
+        while let Some(parked) = self.stamps.parked.pop_front_if(|_| !self.stamps.is_paused) {
             // At most the current wall time: if the clock was ahead and is right again, no ceiling above the old time
             // will come.
             let then = Now { wall_ms: parked.since.wall_ms.min(cx.now.wall_ms), ..cx.now };
@@ -231,3 +259,6 @@ pub(super) fn check_retry(
     }
     cx.clock.advance_clock(cx.now, cx.counters, version)
 }
+
+#[cfg(test)]
+mod tests;

@@ -242,7 +242,10 @@ impl Shard {
             }
         }
         self.replica.reader().read_after_sync(&mut self.shared.context(now, out));
-        self.shared.counters.writes_stalled += u64::from(self.replica.awaits_checkpoint() && !was_stalled);
+        if was_stalled || self.replica.awaits_checkpoint() {
+            self.shared.counters.writes_stalled += u64::from(!was_stalled);
+            self.requests.pace_writes(&mut self.shared.context(now, out), &self.replica);
+        }
     }
 
     pub(super) fn on_fetched(&mut self, now: Now, fetched: Fetched, out: &mut Effects) {
