@@ -44,6 +44,8 @@ pub struct TcpOptions {
     pub link_queue_bytes_max: usize,
     /// The largest frame that is received, bytes.
     pub frame_bytes_max: usize,
+    /// On Linux, the bytes that the system takes before it can send them. 0 leaves its default of several megabytes.
+    pub unsent_bytes_max: u32,
 }
 
 impl Default for TcpOptions {
@@ -54,6 +56,7 @@ impl Default for TcpOptions {
             keepalive: Duration::from_secs(30),
             link_queue_bytes_max: 32 << 20,
             frame_bytes_max: FRAME_BYTES_MAX,
+            unsent_bytes_max: 0,
         }
     }
 }
@@ -70,9 +73,14 @@ impl Tcp {
         Tcp { options }
     }
 
-    /// TCP for Redis and HTTP clients, which get keepalive probes after five idle minutes, as from Redis.
+    /// TCP for Redis and HTTP clients, which get keepalive probes after five idle minutes, as from Redis. With a larger
+    /// buffer, a client that reads slowly would seem to read nothing for seconds.
     pub fn for_clients() -> Tcp {
-        Tcp::new(TcpOptions { keepalive: Duration::from_mins(5), ..TcpOptions::default() })
+        Tcp::new(TcpOptions {
+            keepalive: Duration::from_mins(5),
+            unsent_bytes_max: 512 << 10,
+            ..TcpOptions::default()
+        })
     }
 
     /// Sets the socket options of an accepted stream; call it before a TLS handshake.
@@ -200,6 +208,8 @@ fn prepare(stream: &TcpStream, options: TcpOptions) -> io::Result<()> {
     // No probes are sent while data waits for its acknowledgement, and Linux would retransmit that for 15 minutes.
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(idle + interval * KEEPALIVE_PROBES))?;
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_notsent_lowat(options.unsent_bytes_max)?;
     socket.set_tcp_keepalive(
         &TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(KEEPALIVE_PROBES),
     )
