@@ -208,7 +208,7 @@ impl Watch {
         if !is_complete {
             return self.keys.retry(cx.now.mono, key, reported);
         }
-        let is_only_listed = !reported.has_change && !self.keys.is_waiting(&key);
+        let is_only_listed = !reported.has_change && !self.keys.has_waiting_change(&key);
         self.keys.finish(&key, &reported, digest);
         if is_only_listed || self.events.is_repeat(key.0, digest) {
             return;

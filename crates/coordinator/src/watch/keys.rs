@@ -177,7 +177,7 @@ impl Keys {
 
     /// The read has failed, so the key waits again.
     pub(super) fn retry(&mut self, now: Mono, key: Key, mut reported: Reported) {
-        reported.has_change |= self.is_waiting(&key);
+        reported.has_change |= self.has_waiting_change(&key);
         for report in self.remove_waiting(&key) {
             reported.add(report);
         }
@@ -214,8 +214,8 @@ impl Keys {
         self.left_of_earlier == 0
     }
 
-    pub(super) fn is_waiting(&self, key: &Key) -> bool {
-        self.waiting.contains_key(key)
+    pub(super) fn has_waiting_change(&self, key: &Key) -> bool {
+        self.waiting.get(key).is_some_and(|reported| reported.has_change)
     }
 
     pub(super) fn is_reading(&self, key: &Key) -> bool {

@@ -159,7 +159,12 @@ fn a_listing_of_many_pages_reads_each_key_once_and_each_later_write_is_one_event
 fn new_replicas_repeat_no_key_and_report_later_writes() {
     // So little memory remembers too few digests to hide the repeats.
     let cluster = &mut cluster(|config| config.watches.watch_bytes_max = 16 << 10);
+    let mut storage = quorate_sim::cluster::Storage::default();
+    storage.checkpoint_interval_ms = Some(500);
+    cluster.sim.set_storage(storage);
     (0..400).for_each(|i| put(cluster, &format!("k{i:03}"), "v"));
+    // The old replicas would repeat what no checkpoint has.
+    cluster.run(10 * SECOND);
     let (mut client, mut edit) = (Client::synced(cluster, 1), KeyspaceEdit::default());
     edit.set("n", "4").unwrap();
     cluster.sim.admin(1, Admin::apply(1, Change::AlterKeyspace { name: "default".to_owned(), edit }));
