@@ -262,18 +262,27 @@ fn a_node_without_a_copy_keeps_a_large_value_that_it_has_read_twice_until_a_dige
     let (old, new) = (put(5, &"x".repeat(20_000)), put(6, &"y".repeat(20_000)));
     let mut harness = harness();
     harness.coordinator.sweep_kept_values(1 << 20);
-    for _ in 0..2 {
-        assert_eq!(harness.get(Level::Two), ["read r0 whole", "read r1 up to 4096"]);
-        harness.holds(0, &old);
-        harness.holds_digest(1, &old);
-    }
-    assert_eq!(harness.get(Level::Two), ["read r0 up to 4096", "read r1 up to 4096"]);
-    harness.holds_digest(0, &old);
-    assert_eq!(harness.holds_digest(1, &old), ["found xxxxxxxx@5"]);
-
-    harness.get(Level::Two);
-    harness.holds_digest(0, &old);
-    assert_eq!(harness.holds_digest(1, &new), ["read r1 whole"]);
-    assert_eq!(harness.holds(1, &new), ["found yyyyyyyy@6"]);
-    assert_eq!(harness.get(Level::Two), ["read r0 whole", "read r1 up to 4096"]);
+    // Returns how many values were fetched, and the answer.
+    let mut read = |held: &Record| {
+        let (mut steps, mut fetched) = (harness.get(Level::Two), 0);
+        while let Some((replica, full)) = steps[0].strip_prefix("read r").and_then(|it| it.split_once(' ')) {
+            let (replica, is_whole) = (replica.parse().unwrap(), full == "whole");
+            fetched += usize::from(is_whole);
+            steps.remove(0);
+            steps.extend(if is_whole {
+                harness.holds(replica, held)
+            } else {
+                harness.holds_digest(replica, held)
+            });
+        }
+        format!("{fetched}: {}", steps.join(", "))
+    };
+    assert_eq!(
+        [&old; 3].map(&mut read),
+        ["1: found xxxxxxxx@5", "1: found xxxxxxxx@5", "0: found xxxxxxxx@5"]
+    );
+    assert_eq!(
+        [&new; 3].map(&mut read),
+        ["1: found yyyyyyyy@6", "1: found yyyyyyyy@6", "0: found yyyyyyyy@6"]
+    );
 }

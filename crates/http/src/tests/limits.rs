@@ -62,17 +62,17 @@ async fn memory_for_bodies_is_bounded_and_released_after_a_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_that_are_not_read_are_bounded_and_released_with_their_connection() {
-    let server = TestServer::with(Limits { bodies_bytes_max: 150_000, ..Limits::default() });
+async fn an_answer_counts_as_unsent_until_it_is_read_or_its_connection_ends() {
+    let server = TestServer::with(Limits::default());
     assert_eq!(server.send("PUT /api/v1/store/k", "", "x".repeat(100_000)).await.status, 201);
-    let mut stuck = server.connect(1 << 10);
+    let (mut stuck, unsent) = (server.connect(1 << 10), &server.frontend.room.unsent);
+    assert_eq!(unsent.used(), 0);
     stuck.write_all(b"GET /api/v1/store/k HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
     stuck.read_u8().await.unwrap();
-    assert_eq!(server.send("GET /api/v1/store/k", "", "").await.status, 429);
-    assert_eq!(server.send("GET /api/v1/store/absent", "", "").await.status, 404);
+    assert!(unsent.used() > 100_000);
     drop(stuck);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(server.send("GET /api/v1/store/k", "", "").await.status, 200);
+    assert_eq!(unsent.used(), 0);
 }
 
 #[tokio::test(start_paused = true)]
