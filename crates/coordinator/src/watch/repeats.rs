@@ -5,7 +5,7 @@
 //! then, unless the watcher had it before.
 //!
 //! Meanwhile the partition is *unproven* at the source: it does not count for a majority there, and the source's position stays out of
-//! the cursor. If the others are no majority, the source goes back to that position and lists its keys again, this time with events.
+//! the cursor. If the others can't be a majority, the source goes back to that position and lists its keys again, this time with events.
 
 use super::partitions::Partitions;
 use super::source::Moment;

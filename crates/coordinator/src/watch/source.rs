@@ -16,6 +16,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// After this many failures in a row, the watch goes on without the source if it can.
 const FAILURES_TOLERATED: u32 = 3;
 
+/// A source reports the records that it has pulled in each pass over its store, until so many further checkpoints are published.
+const PULLS_PUBLISHED_WITHIN: u64 = 2;
+
 /// The stages through which a position passes on its way into the cursor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Positions {
@@ -115,15 +118,16 @@ pub(super) struct Source {
     pub(super) positions: Positions,
     pub(super) gaps: Gaps,
     pub(super) unproven: Unproven,
-    /// Whether each key of its current pass needs an event, because the other sources could not prove that it is a repeat.
-    pub(super) needs_events: bool,
+    /// The partitions that it has had for long. In the others it only [lists](super::repeats) keys. `None`: each key of its next pass
+    /// needs an event.
+    pub(super) familiar: Option<Partitions>,
+    /// The checkpoint from which all its partitions are familiar.
+    familiar_from: Option<u64>,
     /// Whether the reads of the opening wait for its pages.
     pub(super) is_opening: bool,
     /// When its last whole pass was requested, and the partitions of that pass.
     pub(super) last_pass: Moment,
     covered: Partitions,
-    /// Those of them that it may have got during that pass. It lists them once more, because the position is of the first page.
-    pub(super) gained: Partitions,
     pub(super) last_answer: Option<LastAnswer>,
     /// The last truncation that it had at its last answer.
     pub(super) mark: Option<TruncationMark>,
@@ -139,11 +143,11 @@ impl Source {
             positions: Positions::at(position),
             gaps: Gaps::default(),
             unproven: Unproven::default(),
-            needs_events: false,
+            familiar: None,
+            familiar_from: None,
             is_opening: false,
             last_pass: Moment::default(),
             covered: Partitions::default(),
-            gained: Partitions::default(),
             last_answer: None,
             mark: None,
             pass: None,
@@ -158,11 +162,12 @@ impl Source {
 
     /// The partitions whose changes it has reported without a gap. There are none while it does not answer.
     pub(super) fn current(&self) -> Partitions {
-        if self.stream.passes == 0 {
-            Partitions::default()
-        } else {
-            self.covered.without(&self.gaps.partitions).without(&self.unproven.all())
-        }
+        if self.stream.passes == 0 { Partitions::default() } else { self.sound_among(&self.covered) }
+    }
+
+    /// Those of `partitions` in which it needs no other source.
+    pub(super) fn sound_among(&self, partitions: &Partitions) -> Partitions {
+        partitions.without(&self.gaps.partitions).without(&self.unproven.all())
     }
 
     /// Those of `partitions` that it has not reported before, as far as that is known.
@@ -281,13 +286,17 @@ impl Source {
             return false;
         }
         if let Some(covered) = pass.covered {
-            let earlier = std::mem::replace(&mut self.covered, covered).without(&self.gained);
-            let is_of_one_epoch = page.position.epoch == pass.position.epoch;
-            self.gained =
-                if is_of_one_epoch { Partitions::default() } else { self.covered.without(&earlier) };
+            if !covered.without(&self.covered).is_empty() {
+                self.familiar_from = Some(page.position.checkpoint + PULLS_PUBLISHED_WITHIN);
+            }
+            self.covered = covered;
+            self.familiar = Some(self.familiar.as_ref().unwrap_or(&self.covered).and(&self.covered));
+        }
+        if self.familiar_from.take_if(|from| *from <= pass.position.checkpoint).is_some() {
+            self.familiar = Some(self.covered.clone());
         }
         self.last_pass = Moment { requests: pass.request, epoch: pass.position.epoch };
-        (self.positions.reported, self.is_opening, self.needs_events) = (Some(pass.position), false, false);
+        (self.positions.reported, self.is_opening) = (Some(pass.position), false);
         self.stream.passes += 1;
         self.close_gaps(&Partitions::default());
         true
@@ -313,9 +322,9 @@ impl Source {
     /// Goes back to its position in the cursor, and leaves the opening.
     pub(super) fn rewind(&mut self, cx: &mut WatchContext) {
         self.send(cx, ChangesAsk::Close);
-        let failures = self.stream.failures;
+        let (failures, familiar) = (self.stream.failures, self.familiar.take());
         *self = Source::new(self.node, self.partition, self.positions.delivered);
-        self.stream.failures = failures;
+        (self.stream.failures, self.familiar) = (failures, familiar);
     }
 
     /// It answers again after it has left the opening, so it counts as up. It starts again when the opening is over.

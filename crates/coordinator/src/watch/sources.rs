@@ -131,6 +131,7 @@ impl Sources {
             for partition in shards {
                 let mut source = Source::new(node, partition, position_of(&known));
                 source.is_opening = self.frontier == Some(Token(0));
+                source.familiar = (!self.is_opening && known.is_empty()).then(Partitions::default);
                 self.all.push(source);
             }
             old.extend(known);
@@ -231,14 +232,13 @@ impl Sources {
     /// The partitions of the keys in `page` that are new to the source at `index`, unless these keys need events.
     fn record_listed(&mut self, cx: &WatchContext, index: usize, page: &ChangedKeys) -> Partitions {
         let source = &mut self.all[index];
-        if self.is_opening || source.needs_events || page.coverage.is_none() || self.holders.majority() == 1 {
+        let may_list = !self.is_opening && page.coverage.is_some() && self.holders.majority() > 1;
+        let Some(familiar) = source.familiar.as_ref().filter(|_| may_list) else {
             return Partitions::default();
-        }
+        };
         let partitions: Vec<_> =
             page.keys.iter().map(|it| cx.topology.ring().token(&it.key).partition()).collect();
-        let partitions = self.scope.set_of(&partitions);
-        let mut listed = source.new_among(&partitions);
-        listed.add(&partitions.and(&source.gained));
+        let listed = self.scope.set_of(&partitions).without(familiar);
         source.unproven.listed.add(&listed);
         listed
     }
@@ -256,6 +256,23 @@ impl Sources {
             let left = read.without(&self.holders.at_majority(|node| self.union_of(node, since)));
             (self.all[index].unproven.read, self.is_health_outdated) = (left, true);
             self.all[index].close_gaps(&Partitions::default());
+        }
+    }
+
+    /// Has the sources with unproven partitions list them again, with events, if the others can't be a majority.
+    fn give_up_proofs(&mut self, cx: &mut WatchContext) {
+        let may_prove = |node| {
+            let mut partitions =
+                if self.is_up(cx, node) { self.holders.all().clone() } else { Partitions::default() };
+            self.of_node(node).for_each(|source| partitions = source.sound_among(&partitions));
+            partitions
+        };
+        if self.health.has_majority || self.holders.have_majority(may_prove) {
+            return;
+        }
+        for source in self.all.iter_mut().filter(|source| !source.unproven.all().is_empty()) {
+            source.familiar = None;
+            source.rewind(cx);
         }
     }
 
@@ -296,14 +313,7 @@ impl Sources {
                 };
                 let has_followed = self.health.has_followed || have_majority(2);
                 self.health = Health { has_majority: have_majority(1), has_followed, ..self.health };
-                for source in self
-                    .all
-                    .iter_mut()
-                    .filter(|it| !self.health.has_majority && !it.unproven.all().is_empty())
-                {
-                    source.rewind(cx);
-                    source.needs_events = true;
-                }
+                self.give_up_proofs(cx);
             }
         }
         self.health
