@@ -6,16 +6,15 @@
 //! Invariants:
 //! - one client has the turn at a time, and keeps it until its reply is built. It waits only for replies that can be sent. So the
 //!   incomplete replies of the others, which wait for it, can't cause a deadlock;
-//! - while anyone lacks room, the clients that have read nothing for [`ReplyRoom::STALLED_AFTER`] are closed.
+//! - a client is closed only if it has read nothing for [`ReplyRoom::STALLED_AFTER`], and others have found no room for as long.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_wire::RequestBody;
 use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::Instant;
 
 use crate::quota::{Permit, Quota};
 
@@ -33,8 +32,8 @@ pub struct ReplyRoom {
     /// The replies that wait for their sockets.
     pub unsent: Arc<Quota>,
     turn: Arc<Mutex<()>>,
-    /// Whether the last reply that needed room has found none.
-    is_wanted: AtomicBool,
+    /// Since when no reply has found room.
+    wanted_since: std::sync::Mutex<Option<Instant>>,
 }
 
 impl ReplyRoom {
@@ -71,27 +70,32 @@ impl ReplyRoom {
 
     /// Whether a reply may grow to `bytes` without the turn.
     pub fn admits(&self, bytes: usize) -> bool {
-        if bytes <= ReplyRoom::SMALL_BYTES {
-            return true;
-        }
-        let is_short = self.is_short();
-        self.is_wanted.store(is_short, Relaxed);
-        !is_short
+        bytes <= ReplyRoom::SMALL_BYTES || self.find_room(ReplyRoom::is_short)
     }
 
-    /// Whether unsent replies keep others from being built.
+    /// Returns whether there is room by the test `is_short`, and notes that.
+    fn find_room(&self, is_short: fn(&ReplyRoom) -> bool) -> bool {
+        let mut since = self.wanted_since();
+        *since = is_short(self).then(|| since.unwrap_or_else(Instant::now));
+        since.is_none()
+    }
+
+    fn wanted_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.wanted_since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether unsent replies have kept all others from being built for a while.
     pub fn is_blocked(&self) -> bool {
-        self.unsent.is_full() && self.is_wanted.load(Relaxed)
+        self.unsent.is_full()
+            && self.wanted_since().is_some_and(|since| since.elapsed() >= ReplyRoom::STALLED_AFTER)
     }
 
     /// Waits for the earlier clients, and then for room.
     pub async fn turn(self: Arc<Self>) -> Turn {
         let turn = Arc::clone(&self.turn).lock_owned().await;
-        while self.unsent.is_full() {
-            self.is_wanted.store(true, Relaxed);
+        while !self.find_room(|room| room.unsent.is_full()) {
             tokio::time::sleep(CHECK_EVERY).await;
         }
-        self.is_wanted.store(false, Relaxed);
         turn
     }
 
