@@ -26,6 +26,7 @@ use crate::delegation::Delegations;
 use crate::effect::Effect;
 use crate::explain::Explains;
 use crate::head::{Head, Owner};
+use crate::kept_values::KeptValues;
 use crate::keyless::KeylessPrograms;
 use crate::latency::Latencies;
 use crate::limits::{DiskTakes, HedgeBudget};
@@ -36,7 +37,6 @@ use crate::query::Queries;
 use crate::range::{ClientRange, Ranges};
 use crate::read::Reads;
 use crate::read::direct::{DirectReader, KnownRoute};
-use crate::read::kept::KeptValues;
 use crate::read::watched::WatchRead;
 use crate::request::{
     ClientPage, ClientWrite, Liveness, PageReply, ReadReply, StampHandle, WriteHandle, WriteReply,

@@ -132,6 +132,7 @@ mod explain;
 mod handoff;
 mod handover;
 mod head;
+mod kept_values;
 mod keyless;
 mod latency;
 mod limits;

@@ -7,7 +7,7 @@
 //! at the moment of the answer, whether a value has expired.
 //!
 //! A read that does not need the value asks all of them for digests, and is answered from those if they are equal.
-//! So does one of a large value that this node has [kept](kept).
+//! So does one of a large value that this node has [kept](crate::kept_values).
 //!
 //! `read/repair.rs` explains what becomes of stale replicas.
 //!
@@ -25,7 +25,6 @@ use crate::slab::{Slab, Slot};
 
 pub(crate) mod direct;
 mod hedge;
-pub(crate) mod kept;
 mod merged;
 pub(crate) mod progress;
 mod repair;

@@ -19,6 +19,7 @@ mod events;
 mod handovers;
 pub(crate) mod holders;
 mod keys;
+mod moment;
 mod partitions;
 mod repeats;
 mod source;

@@ -55,7 +55,7 @@ pub(crate) struct Peers {
     /// When the first of the waiting forwards must be sent.
     forwards_due: Option<Mono>,
     /// The node to which the Sentinels of this data centre send their clients.
-    pub(crate) with_clients: Option<NodeId>,
+    with_clients: Option<NodeId>,
 }
 
 /// A read for a replica on another node.
@@ -169,6 +169,14 @@ impl Peers {
         self.delays.least_sync_time(|time| {
             is_majority(topology, bucket, |node| usable(node) && self.delays.sync_time(node) <= time)
         })
+    }
+
+    pub(crate) fn with_clients(&self) -> Option<NodeId> {
+        self.with_clients
+    }
+
+    pub(crate) fn set_with_clients(&mut self, node: Option<NodeId>) {
+        self.with_clients = node;
     }
 
     pub(crate) fn set_delays(&mut self, delays: KnownDelays) {

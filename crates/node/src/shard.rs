@@ -364,7 +364,7 @@ impl Shard {
 
     /// Names the node that has the clients. It runs the serial keyspaces for which no other replica is better.
     pub fn prefer_runner(&mut self, node: Option<NodeId>) {
-        self.shared.peers.with_clients = node;
+        self.shared.peers.set_with_clients(node);
     }
 
     /// Limits the large values that it keeps of the keys of other nodes, and drops the unused ones. Call it about once a second.

@@ -8,13 +8,13 @@ use quorate_types::{
 };
 use quorate_wire::{ChainedRecord, Failure, FullIf, IfBehind, ReadResult};
 
-use super::kept::KeptValue;
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
 use crate::answer::{Findings, ReadEnd};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::head::Head;
+use crate::kept_values::KeptValue;
 use crate::load::Charge;
 use crate::plan::Plan;
 use crate::purged::may_be_purged;

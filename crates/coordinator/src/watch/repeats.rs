@@ -7,8 +7,8 @@
 //! Meanwhile the partition is *unproven* at the source: it does not count for a majority there, and the source's position stays out of
 //! the cursor. If the others can't be a majority, the source goes back to that position and lists its keys again, this time with events.
 
+use super::moment::Moment;
 use super::partitions::Partitions;
-use super::source::Moment;
 
 /// The unproven partitions of one source, by how far their keys have come.
 #[derive(Debug, Default)]

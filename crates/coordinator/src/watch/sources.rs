@@ -18,9 +18,10 @@ use quorate_wire::{ChangedKeys, ChangesAsk, ChangesRequest, Position, Since, Wat
 use super::context::WatchContext;
 use super::handovers::Handovers;
 use super::holders::Holders;
+use super::moment::Moment;
 use super::partitions::{Partitions, Scope};
 use super::repeats::Unproven;
-use super::source::{Moment, Source};
+use super::source::Source;
 
 /// How long a gap of a majority waits for the other replicas, if those are down.
 const GAP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -102,7 +102,7 @@ impl Ranking {
         // Each data centre names a node of its own.
         let is_agreed = topology.datacenters().len() <= 1
             && peers.links().member_without(Feature::RunsAtClients, topology).is_none();
-        self.with_clients = peers.with_clients.filter(|_| is_agreed);
+        self.with_clients = peers.with_clients().filter(|_| is_agreed);
         let members: Vec<NodeId> = topology.members().iter().map(|member| member.node).collect();
         let reaches = |from, to| {
             if from == cx.config.node { Some(peers.is_alive(to)) } else { peers.reaches(from, to) }

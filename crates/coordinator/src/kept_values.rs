@@ -44,14 +44,14 @@ impl Entry {
 
 impl KeptValues {
     #[inline]
-    pub(super) fn get(&mut self, read: &Head) -> Option<KeptValue> {
+    pub(crate) fn get(&mut self, read: &Head) -> Option<KeptValue> {
         let entry = self.entries.get_mut(&(read.keyspace, read.token))?;
         entry.idle_sweeps = 0;
         entry.kept.clone()
     }
 
     /// `read` has fetched `record` from another node.
-    pub(super) fn on_fetched(&mut self, read: &Head, record: Option<&Record>) -> Option<()> {
+    pub(crate) fn on_fetched(&mut self, read: &Head, record: Option<&Record>) -> Option<()> {
         let old = self.entries.remove(&(read.keyspace, read.token));
         self.free_bytes += old.as_ref().map_or(0, Entry::bytes);
         let (record, value) = record.and_then(|it| Some((it, it.value.as_ref()?)))?;
