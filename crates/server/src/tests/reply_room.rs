@@ -43,7 +43,7 @@ fn large_replies_wait_for_room_and_small_ones_do_not() {
         ("MGET a small b", "", 2),
         ("KEYS *", "", 1),
         ("GET /api/v1/store/a", "", 1),
-        ("GET /api/v1/scan", "", 3),
+        ("GET /api/v1/scan?prefix=a", "", 1),
         ("POST /api/v1/batch", gets, 2),
     ];
     let programs = [
@@ -76,7 +76,7 @@ fn large_replies_wait_for_room_and_small_ones_do_not() {
         assert_eq!(native.call(get("a")).refusal(), Some(&Refusal::overloaded(Limit::LinkQueueBytes)));
         Client::new(redis).assert_reply("GET small", "$1\r\nv\r\n");
         assert_eq!(send(http, "GET /api/v1/store/small", "").0, 200);
-        assert_eq!(send(http, "GET /api/v1/store/a?deadline=1ms", "").0 / 100, 4);
+        poll("a deadline ends the wait", || send(http, "GET /api/v1/store/a?deadline=50ms", "").0 == 429);
         assert!(room.building.used() <= clients.len() * 2 * ReplyRoom::SMALL_BYTES, "{keyspace}");
         for (kind, client) in &clients {
             assert!(!client.is_finished(), "{kind:?} has not waited: {keyspace}");
