@@ -1,36 +1,17 @@
 //! A list of host names.
 
-use super::setting::{Setting, Written};
-
 /// Names without ports, written with commas between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostNames(pub Vec<String>);
 
-impl Setting for HostNames {
-    const EXPECTED: &'static str =
-        "names of hosts without port, with commas between them: \"kv.example.com, kv\"";
-    const WRITTEN: Written = Written::Text;
-
-    fn from_text(text: &str) -> Option<Self> {
-        let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-        let name = |name: &str| {
-            let name = name.trim();
-            (!name.is_empty() && name.chars().all(valid)).then(|| name.to_owned())
-        };
-        if text.trim().is_empty() {
-            return Some(HostNames::default());
-        }
-        text.split(',').map(name).collect::<Option<_>>().map(HostNames)
-    }
-
-    fn to_toml(&self) -> String {
-        format!("\"{}\"", self.0.join(", "))
-    }
+pub(super) fn is_host_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::setting::Setting;
 
     #[test]
     fn names_are_read_as_they_are_written_and_what_is_no_name_is_refused() {

@@ -6,7 +6,6 @@ use quorate_resp::ClusterEndpoint;
 use quorate_types::{Level, NodeId};
 
 use super::address::Address;
-use super::setting::{Setting, Written};
 
 /// One listener: `127.0.0.1:7379`, or `127.0.0.1:7378 read=ONE write=QUORUM`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +31,7 @@ impl RespListener {
         Some(ClusterEndpoint { node, host: host.to_string(), port })
     }
 
-    fn from_text(text: &str) -> Option<RespListener> {
+    pub(super) fn from_text(text: &str) -> Option<RespListener> {
         let mut words = text.split_whitespace();
         let mut listener = RespListener { addr: words.next()?.to_owned(), ..RespListener::default() };
         for word in words {
@@ -60,27 +59,10 @@ impl fmt::Display for RespListener {
     }
 }
 
-impl Setting for RespListeners {
-    const EXPECTED: &'static str =
-        "host:port, with levels if they are not the keyspace's: \"127.0.0.1:7379 read=ONE write=QUORUM\"";
-    const WRITTEN: Written = Written::Text;
-
-    fn from_text(text: &str) -> Option<Self> {
-        if text.trim().is_empty() {
-            return Some(RespListeners::default());
-        }
-        text.split(',').map(RespListener::from_text).collect::<Option<_>>().map(RespListeners)
-    }
-
-    fn to_toml(&self) -> String {
-        let listeners: Vec<String> = self.0.iter().map(ToString::to_string).collect();
-        format!("\"{}\"", listeners.join(", "))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::setting::Setting;
 
     #[test]
     fn a_listener_on_all_addresses_is_reached_at_the_host_of_its_node() {

@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_types::is_name;
-
 use super::Config;
 use super::check::Located;
 use super::error::ProblemKind;
-use super::setting::{Setting, Written};
 
 /// The names by which Sentinel clients ask for the primary, written with commas between them or as an array. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,20 +13,6 @@ pub struct SentinelNames(pub Vec<String>);
 impl Default for SentinelNames {
     fn default() -> SentinelNames {
         SentinelNames(vec!["mymaster".to_owned()])
-    }
-}
-
-impl Setting for SentinelNames {
-    const EXPECTED: &'static str = "one or more names, with commas between them: \"mymaster, jobs\"";
-    const WRITTEN: Written = Written::Text;
-
-    fn from_text(text: &str) -> Option<Self> {
-        let names = text.split(',').map(str::trim);
-        names.map(|name| is_name(name).then(|| name.to_owned())).collect::<Option<_>>().map(SentinelNames)
-    }
-
-    fn to_toml(&self) -> String {
-        format!("\"{}\"", self.0.join(", "))
     }
 }
 

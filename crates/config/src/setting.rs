@@ -10,8 +10,15 @@ use std::time::Duration;
 pub use quorate_status::text::{duration_from_text, duration_to_text};
 use quorate_types::{
     ByteSize, Compression, ConflictPolicy, DefaultTtl, Evict, Home, Level, Notifications, ReadRepairPolicy,
-    SIZE_EXPECTED,
+    SIZE_EXPECTED, is_name,
 };
+
+use super::address::Address;
+use super::databases::Databases;
+use super::hosts::{HostNames, is_host_name};
+use super::listeners::{RespListener, RespListeners};
+use super::seeds::Seeds;
+use super::sentinel::SentinelNames;
 
 /// Which TOML types a setting may be written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +120,39 @@ settings! {
         // A shell would replace these; here they would be names of directories.
         |text| (!text.starts_with(['~', '$', '"', '\'']) && !text.chars().any(char::is_control)).then(|| text.into()),
         |path| quoted(&path.display().to_string());
+    Seeds: Text "addresses as host:port, with commas between them: \"db1:7381, db2:7381\"",
+        |text| {
+            let seeds = text.split(',').filter(|seed| !seed.trim().is_empty());
+            list(seeds, |seed| Address::of(seed).is_some()).map(Seeds)
+        },
+        |seeds| joined(&seeds.0);
+    HostNames: Text "names of hosts without port, with commas between them: \"kv.example.com, kv\"",
+        |text| list(items(text), is_host_name).map(HostNames),
+        |names| joined(&names.0);
+    Databases: Text "names of keyspaces, with commas between them: \"cache, sessions\"",
+        |text| list(text.trim().split_terminator(','), is_name).map(Databases),
+        |names| joined(&names.0);
+    SentinelNames: Text "one or more names, with commas between them: \"mymaster, jobs\"",
+        |text| list(text.split(','), is_name).map(SentinelNames),
+        |names| joined(&names.0);
+    RespListeners: Text "host:port, with levels if they are not the keyspace's: \"127.0.0.1:7379 read=ONE write=QUORUM\"",
+        |text| items(text).map(RespListener::from_text).collect::<Option<_>>().map(RespListeners),
+        |listeners| joined(&listeners.0);
+}
+
+/// What is between the commas of `text`. A blank text has no items.
+fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').filter(move |_| !text.trim().is_empty())
+}
+
+/// The trimmed `items`, if all are valid.
+fn list<'a>(items: impl Iterator<Item = &'a str>, is_valid: fn(&str) -> bool) -> Option<Vec<String>> {
+    items.map(str::trim).map(|item| is_valid(item).then(|| item.to_owned())).collect()
+}
+
+/// `items` as one TOML string, with commas between them.
+fn joined(items: &[impl ToString]) -> String {
+    format!("\"{}\"", items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
 }
 
 /// `text` as a TOML basic string.
