@@ -9,8 +9,8 @@ use quorate_client::Credentials;
 use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::NodeId;
 use quorate_wire::{
-    Figure, HandshakeRefusal, Hello, IntentCounts, Lineage, PROTOCOL_MAX, PROTOCOL_MIN,
-    PROTOCOL_TRANSACTIONS, Role, SnapshotSummary, StorageReply, StorageRequest, decode, frame_of,
+    Figure, HandshakeRefusal, Hello, IntentCounts, Lineage, PROTOCOL_TRANSACTIONS, Role, SnapshotSummary,
+    StorageReply, StorageRequest, decode, frame_of,
 };
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -201,14 +201,7 @@ impl Link {
     }
 
     async fn dial(&self, role: Role) -> Result<(Connection, u16, Option<Lineage>), TransportError> {
-        let hello = Hello {
-            protocol_min: PROTOCOL_MIN,
-            protocol_max: PROTOCOL_MAX,
-            cluster: None,
-            cluster_name: String::new(),
-            dialled: Some(NodeId::of_name(&self.node)),
-            role,
-        };
+        let hello = Hello { dialled: Some(NodeId::of_name(&self.node)), ..Hello::new(role) };
         let mut connection = self.credentials.transport().dial(&self.addr).await?;
         let within = self.timeout.unwrap_or(HANDSHAKE_TIMEOUT);
         let (welcome, theirs) =

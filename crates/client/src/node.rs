@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_transport::{Transport, TransportError, handshake};
 use quorate_types::{ClusterId, NodeId};
-use quorate_wire::{Hello, Login, PROTOCOL_MAX, PROTOCOL_MIN, Role};
+use quorate_wire::{Hello, Login, Role};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -189,14 +189,8 @@ impl Node {
 
     async fn dial(&self, slot: &Slot, dialler: &Dialler) -> Result<Arc<Connection>, TransportError> {
         let (cluster, name) = dialler.cluster.get().cloned().unzip();
-        let hello = Hello {
-            protocol_min: PROTOCOL_MIN,
-            protocol_max: PROTOCOL_MAX,
-            cluster,
-            cluster_name: name.unwrap_or_default(),
-            dialled: self.number(),
-            role: Role::Client {},
-        };
+        let cluster_name = name.unwrap_or_default();
+        let hello = Hello { cluster, cluster_name, dialled: self.number(), ..Hello::new(Role::Client {}) };
         let after = dialler.config.connect_timeout;
         let dialled = timeout(after, dialler.transport.dial(&self.addr)).await;
         let mut wire =

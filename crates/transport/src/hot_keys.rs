@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use quorate_types::{ClusterId, NodeId};
-use quorate_wire::{
-    Hello, Login, PROTOCOL_MAX, PROTOCOL_MIN, Role, StorageFailure, StorageReply, StorageRequest, decode,
-    frame_of,
-};
+use quorate_wire::{Hello, Login, Role, StorageFailure, StorageReply, StorageRequest, decode, frame_of};
 
 use crate::{Transport, TransportError, handshake};
 
@@ -34,14 +31,7 @@ pub async fn request_report(
     request: StorageRequest,
     within: Duration,
 ) -> Result<StorageReply, ReportError> {
-    let hello = Hello {
-        protocol_min: PROTOCOL_MIN,
-        protocol_max: PROTOCOL_MAX,
-        cluster: Some(cluster),
-        cluster_name: String::new(),
-        dialled: Some(node),
-        role: Role::Storage {},
-    };
+    let hello = Hello { cluster: Some(cluster), dialled: Some(node), ..Hello::new(Role::Storage {}) };
     let exchange = async {
         let mut connection = transport.dial(addr).await?;
         handshake::initiate_as_client(&mut connection, &hello, login, within).await?;

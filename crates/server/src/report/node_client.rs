@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_transport::{Connection, Transport, TransportError, handshake};
 use quorate_types::Refusal;
 use quorate_wire::{
-    Admin, AdminReply, FailedIn, Failure, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX,
-    PROTOCOL_MIN, PROTOCOL_OF_JOINS, RepairView, Request, RequestBody, Response, ResponseBody, Role,
-    SeedReport, TopologyEntries, WireError, decode,
+    Admin, AdminReply, FailedIn, Failure, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MIN,
+    PROTOCOL_OF_JOINS, RepairView, Request, RequestBody, Response, ResponseBody, Role, SeedReport,
+    TopologyEntries, WireError, decode,
 };
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -62,14 +62,7 @@ pub(crate) struct NodeClient {
 impl NodeClient {
     pub(crate) async fn connect(transport: &dyn Transport, addr: &str) -> Result<NodeClient, CallError> {
         let mut connection = timeout(TIMEOUT, transport.dial(addr)).await??;
-        let hello = Hello {
-            protocol_min: PROTOCOL_OF_JOINS,
-            protocol_max: PROTOCOL_MAX,
-            cluster: None,
-            cluster_name: String::new(),
-            dialled: None,
-            role: Role::Client {},
-        };
+        let hello = Hello { protocol_min: PROTOCOL_OF_JOINS, ..Hello::new(Role::Client {}) };
         let welcome = handshake::initiate(&mut connection, &hello, TIMEOUT).await?;
         // Its hello has offered older protocols too.
         let hello = Hello { protocol_min: PROTOCOL_MIN, ..hello };

@@ -101,22 +101,16 @@ pub(super) async fn ask_all(
 /// It dials as a peer, because a client might need a login. Every release checks the protocol first, and then refuses the shard,
 /// which no node has. So no link comes up.
 async fn older_protocol(transport: &dyn Transport, node: NodeId, addr: &str) -> Option<u16> {
-    let hello = Hello {
-        protocol_min: PROTOCOL_MIN,
-        protocol_max: PROTOCOL_MAX | quorate_wire::IS_FOUNDED,
-        cluster: None,
-        cluster_name: String::new(),
-        dialled: None,
-        role: Role::Peer {
-            node,
-            generation: Generation(0),
-            connection: 0,
-            from_shard: 0,
-            to_shard: u16::MAX,
-            shards: 1,
-            ring_hash: 0,
-        },
+    let role = Role::Peer {
+        node,
+        generation: Generation(0),
+        connection: 0,
+        from_shard: 0,
+        to_shard: u16::MAX,
+        shards: 1,
+        ring_hash: 0,
     };
+    let hello = Hello { protocol_max: PROTOCOL_MAX | quorate_wire::IS_FOUNDED, ..Hello::new(role) };
     let mut connection = transport.dial(addr).await.ok()?;
     match handshake::initiate(&mut connection, &hello, ANSWER_WITHIN).await {
         Err(TransportError::HandshakeRefused {

@@ -75,6 +75,18 @@ impl Host {
 }
 
 impl Hello {
+    /// Offers all protocols of this release to any node of any cluster.
+    pub fn new(role: Role) -> Hello {
+        Hello {
+            protocol_min: PROTOCOL_MIN,
+            protocol_max: PROTOCOL_MAX,
+            cluster: None,
+            cluster_name: String::new(),
+            dialled: None,
+            role,
+        }
+    }
+
     /// Checks that `welcome` is from the dialled node and uses an offered protocol.
     pub fn accept(&self, welcome: Welcome) -> Result<Welcome, HandshakeRefusal> {
         self.check_dialled(welcome.node)?;
