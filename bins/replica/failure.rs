@@ -126,7 +126,7 @@ impl Failure {
             StartError::AuditFile { .. } => {
                 (CONFIG, NOTHING_STARTED, "create its directory, writable for this user")
             }
-            StartError::Disk(error) => return Failure::disk(error),
+            StartError::Disk(ref error) => disk_remedy(error),
             StartError::NotRefilled { .. } => (
                 DAMAGED,
                 "nothing was started, nothing was moved or overwritten",
@@ -149,34 +149,6 @@ impl Failure {
         Failure { code, error: error.into(), state, remedy: remedy.into() }
     }
 
-    fn disk(error: quorate_server::DiskError) -> Failure {
-        use quorate_server::DiskError as E;
-        let (code, remedy) = match &error {
-            E::Locked { .. } => (DIRECTORY, "stop the process that uses it, or use another --data-dir"),
-            E::OtherIdentity { .. } => {
-                (DIRECTORY, "use this node's own --data-dir, or the right --node and --config")
-            }
-            E::Io { source, .. } | E::Wal(quorate_wal::Error::Io { source, .. }) => {
-                (DIRECTORY, io_remedy(source))
-            }
-            E::UnknownVersion { .. } => {
-                (DAMAGED, "install the newer release that has written this directory, and keep the data")
-            }
-            _ if error.is_damage() => (
-                DAMAGED,
-                "check the disk, then start with refill = true in [repair], or KV__REPAIR__REFILL=true: the node keeps these files \
-                 and copies its data from the other replicas, if they have it all. Without other replicas, restore a backup",
-            ),
-            _ => (DAMAGED, "as above; `kvctl wal verify` on the directory shows what can be read"),
-        };
-        Failure {
-            code,
-            error: error.into(),
-            state: "nothing was started, nothing was overwritten",
-            remedy: remedy.into(),
-        }
-    }
-
     pub(crate) fn while_running(why: String) -> Failure {
         Failure {
             code: DAMAGED,
@@ -186,6 +158,29 @@ impl Failure {
                 .into(),
         }
     }
+}
+
+fn disk_remedy(error: &quorate_server::DiskError) -> (u8, &'static str, &'static str) {
+    use quorate_server::DiskError as E;
+    let (code, remedy) = match error {
+        E::Locked { .. } => (DIRECTORY, "stop the process that uses it, or use another --data-dir"),
+        E::OtherIdentity { .. } => {
+            (DIRECTORY, "use this node's own --data-dir, or the right --node and --config")
+        }
+        E::Io { source, .. } | E::Wal(quorate_wal::Error::Io { source, .. }) => {
+            (DIRECTORY, io_remedy(source))
+        }
+        E::UnknownVersion { .. } => {
+            (DAMAGED, "install the newer release that has written this directory, and keep the data")
+        }
+        _ if error.is_damage() => (
+            DAMAGED,
+            "check the disk, then start with refill = true in [repair], or KV__REPAIR__REFILL=true: the node keeps these files \
+             and copies its data from the other replicas, if they have it all. Without other replicas, restore a backup",
+        ),
+        _ => (DAMAGED, "as above; `kvctl wal verify` on the directory shows what can be read"),
+    };
+    (code, "nothing was started, nothing was overwritten", remedy)
 }
 
 fn join_remedy(error: &JoinError) -> (u8, &'static str, &'static str) {

@@ -47,6 +47,11 @@ pub fn quoted_key(key: &[u8]) -> String {
     if changes_in_quotes && !text.contains('\'') { format!("'{text}'") } else { format!("\"{text}\"") }
 }
 
+/// Two hexadecimal digits for each byte.
+pub fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+}
+
 /// What follows `key` in listings of stored records, which include those that a serial keyspace keeps for itself.
 pub fn remark(key: &[u8]) -> &'static str {
     if key.starts_with(&RESERVED_KEY_PREFIX) { " (internal)" } else { "" }

@@ -30,7 +30,7 @@ pub async fn connect_first(
 ) -> Result<Client, Answer> {
     let (began, mut patience, mut has_waited) = (Instant::now(), timeout, false);
     loop {
-        let error = match attempt(endpoints, datacenter, timeout, |_| {}).await {
+        let error = match connect(endpoints, datacenter, timeout, |_| {}).await {
             Ok(client) if has_waited => {
                 // If the time runs out, the command shows whether the nodes that are up are enough.
                 let _ = tokio::time::timeout(timeout.min(PEERS_WAIT_MAX), await_peers(&client)).await;
@@ -69,15 +69,6 @@ pub async fn connect(
     datacenter: Option<&str>,
     timeout: Duration,
     configure: impl FnOnce(&mut ClientConfig),
-) -> Result<Client, Answer> {
-    attempt(endpoints, datacenter, timeout, configure).await.map_err(|error| not_connected(&error, endpoints))
-}
-
-async fn attempt(
-    endpoints: &Endpoints,
-    datacenter: Option<&str>,
-    timeout: Duration,
-    configure: impl FnOnce(&mut ClientConfig),
 ) -> Result<Client, ClientError> {
     let mut config = ClientConfig::new(&endpoints.addrs);
     config.cluster.clone_from(&endpoints.cluster);
@@ -90,7 +81,8 @@ async fn attempt(
     }
 }
 
-fn not_connected(error: &ClientError, endpoints: &Endpoints) -> Answer {
+/// The answer for an `error` of [`connect`].
+pub fn not_connected(error: &ClientError, endpoints: &Endpoints) -> Answer {
     let mut answer = failure::answer(RequestInfo::of("connect"), error, &Names::default(), &Vec::new());
     answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);
     answer

@@ -12,7 +12,7 @@ use quorate_types::{CausalContext, Level, NodeId, Refusal};
 use quorate_wire::{Datacenters, NodeStatus, RingView};
 
 use crate::cli::{Global, RequestArgs};
-use crate::cluster::connecting::{connect, connect_first};
+use crate::cluster::connecting::{connect, connect_first, not_connected};
 use crate::cluster::endpoints::{self, Endpoints};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
@@ -75,7 +75,9 @@ impl Session {
 
     /// Another client of the same data centre, with connections of its own and the settings that `configure` changes.
     pub async fn another_client(&self, configure: impl FnOnce(&mut ClientConfig)) -> Result<Client, Answer> {
-        connect(&self.endpoints, self.client.datacenter().as_deref(), self.timeout, configure).await
+        let client =
+            connect(&self.endpoints, self.client.datacenter().as_deref(), self.timeout, configure).await;
+        client.map_err(|error| not_connected(&error, &self.endpoints))
     }
 
     /// Fetches the names again; keeps the old ones without a quick answer.

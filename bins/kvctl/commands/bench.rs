@@ -158,22 +158,17 @@ async fn recorder(
     let header =
         session.view.as_ref().and_then(|view| record::header(args, view, topology.as_deref(), config));
     let Some((mut header, levels)) = header else { return Err(report::no_ring()) };
-    let (promise, options) = (&mut header.keyspaces[0], Options::default());
+    let promise = &mut header.keyspaces[0];
     let mut placements = Placements::new(session, &promise.name);
     let policy = placements.poll().await;
     promise.read_repair = policy.map(|policy| policy.read_repair).or(promise.read_repair);
-    if session
-        .client
-        .status(&options)
-        .await
-        .is_ok_and(|status| status.value.wal.sync != SyncPolicy::Always.to_string())
-    {
+    let status = session.client.status(&Options::default()).await;
+    if status.is_ok_and(|status| status.value.wal.sync != SyncPolicy::Always.to_string()) {
         promise.sync = quorate_checker::history::Sync::Later;
     }
-    let recorder = Arc::new(
-        Recorder::create(file, &header, levels).map_err(|error| report::not_recorded(args, &error))?,
-    );
-    Ok(Some((recorder, placements)))
+    let recorder =
+        Recorder::create(file, &header, levels).map_err(|error| report::not_recorded(args, &error))?;
+    Ok(Some((Arc::new(recorder), placements)))
 }
 
 /// Clients with one connection to each node. With fewer connections than nodes: one client per connection, each for one

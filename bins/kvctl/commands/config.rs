@@ -41,24 +41,20 @@ fn with_file(file: Option<PathBuf>, then: impl FnOnce(&Config) -> Answer) -> Ans
 
 impl From<ConfigError> for Answer {
     fn from(error: ConfigError) -> Answer {
-        refused(&error)
-    }
-}
-
-fn refused(error: &ConfigError) -> Answer {
-    let mut note = format!("error: {}", error.to_string().replace('\n', "\nerror: "));
-    note.push_str("\n  state: nothing was started, no data was touched\n");
-    if let ConfigError::Unreadable { .. } = error {
-        note.extend(["  try:   ", error.remedy(), "\n"]);
-    }
-    let problems: Vec<Value> = match error {
-        ConfigError::Invalid { problems } => {
-            problems.iter().map(|problem| problem_json(&problem.origin, &problem.wrong)).collect()
+        let mut note = format!("error: {}", error.to_string().replace('\n', "\nerror: "));
+        note.push_str("\n  state: nothing was started, no data was touched\n");
+        if let ConfigError::Unreadable { .. } = error {
+            note.extend(["  try:   ", error.remedy(), "\n"]);
         }
-        other => vec![json!({ "problem": other.to_string() })],
-    };
-    let fields = json!({ "verb": "config", "result": "invalid", "problems": problems });
-    Answer::failure(Exit::Usage, fields, note)
+        let problems: Vec<Value> = match &error {
+            ConfigError::Invalid { problems } => {
+                problems.iter().map(|problem| problem_json(&problem.origin, &problem.wrong)).collect()
+            }
+            other => vec![json!({ "problem": other.to_string() })],
+        };
+        let fields = json!({ "verb": "config", "result": "invalid", "problems": problems });
+        Answer::failure(Exit::Usage, fields, note)
+    }
 }
 
 fn problem_json(origin: &Origin, wrong: &ProblemKind) -> Value {
@@ -73,7 +69,7 @@ fn problem_json(origin: &Origin, wrong: &ProblemKind) -> Value {
 
 fn checked(config: &Config) -> Answer {
     if let Err(exposed) = config.check_exposure() {
-        return refused(&exposed);
+        return exposed.into();
     }
     let file = config.file().map_or_else(String::new, |file| file.display().to_string());
     if !config.has_member_list() {

@@ -26,7 +26,8 @@ pub async fn hot_keys(session: &Session, args: &HotKeysArgs) -> Result<Answer, A
     keys.select(args.keyspace.as_deref().map(KeyspaceId::of_name), args.limit.into());
     let names = Names::of_datacenters(&members);
     let hidden: Vec<_> = keys.hidden.iter().map(|keyspace| names.keyspace(*keyspace)).collect();
-    let busiest: Vec<_> = keys.busiest.iter().map(|key| busy_json(key, &names)).collect();
+    let counts = |key: &BusyKey| json!({ "reads": key.reads, "writes": key.writes });
+    let busiest: Vec<_> = keys.busiest.iter().map(|key| with_name(&key.name, &names, counts(key))).collect();
     let largest: Vec<_> = keys.largest.iter().map(|key| large_json(key, &names)).collect();
     let rows = [&busiest[..], &largest].concat();
     let fields = json!({
@@ -91,10 +92,6 @@ fn caveats(keys: &HotKeys, hidden: &[String], failures: &[String]) -> String {
 
 fn key_text(name: &KeyName) -> String {
     to_text(&name.start) + if name.hash.is_some() { "… (truncated)" } else { remark(&name.start) }
-}
-
-fn busy_json(key: &BusyKey, names: &Names) -> Value {
-    with_name(&key.name, names, json!({ "reads": key.reads, "writes": key.writes }))
 }
 
 fn large_json(key: &LargeKey, names: &Names) -> Value {

@@ -246,11 +246,7 @@ fn entry_line(key: &[u8], value: &[u8], terminal: Terminal) -> (String, bool) {
 
 /// `PARTITION` or `PARTITION:KEY IN HEX`, where the partition can be [`ASCENDING`] or [`DESCENDING`].
 fn write_cursor(cursor: &Cursor, direction: Direction) -> String {
-    let key = cursor.after.as_ref().map_or_else(String::new, |key| {
-        let digits = key.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        let hex: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
-        format!(":{hex}")
-    });
+    let key = cursor.after.as_ref().map_or_else(String::new, |after| format!(":{}", key::to_hex(after)));
     match (cursor.partition, direction) {
         (ALL_PARTITIONS, Direction::Ascending) => format!("{ASCENDING}{key}"),
         (ALL_PARTITIONS, Direction::Descending) => format!("{DESCENDING}{key}"),

@@ -27,7 +27,7 @@ use crate::output::exit::Exit;
 use crate::output::progress::Bar;
 use crate::output::table::Table;
 use crate::output::text::counted;
-use observers::{IncompleteFile, Observers};
+use observers::Observers;
 use refusal::Refusal;
 
 /// Reports of failed runs that are printed.
@@ -125,12 +125,8 @@ impl Job {
         Ok(exit)
     }
 
-    /// Runs a single plan with observers.
-    fn run_one(
-        &self,
-        args: &SimRun,
-        screen: &mut Screen<'_>,
-    ) -> Result<(Results, Vec<IncompleteFile>), Abort> {
+    /// Runs a single plan with observers. Also returns the problems of their incomplete files.
+    fn run_one(&self, args: &SimRun, screen: &mut Screen<'_>) -> Result<(Results, Vec<String>), Abort> {
         let [events, history] =
             files::create([("--events", args.events.as_deref()), ("--history", args.history.as_deref())])?;
         let (_, plan) = self.plans().next().expect("one seed");

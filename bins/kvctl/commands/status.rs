@@ -160,7 +160,8 @@ fn rings_text(cluster: &ClusterStatus) -> String {
 /// The keyspaces that are available. The others are among the reasons.
 fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
     let has_aside = cluster.topology.as_ref().is_some_and(|topology| topology.aside().is_some());
-    let state = if cluster.behind().is_empty() && !has_aside { "up" } else { "up and complete" };
+    let is_behind = cluster.figures(Figure::PartitionsBehind).any(|partitions| partitions > 0);
+    let state = if !is_behind && !has_aside { "up" } else { "up and complete" };
     for covered in cluster.coverage().iter().filter(|covered| covered.lacking == 0) {
         let keyspace = covered.keyspace;
         if cluster.partitions_without_replica(keyspace) > 0 {

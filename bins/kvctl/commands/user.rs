@@ -2,7 +2,6 @@
 
 mod file;
 
-use std::fmt::Write as _;
 use std::path::Path;
 
 use quorate_auth::{Rights, SecretHash, User, Users};
@@ -14,6 +13,7 @@ use tokio::task::JoinSet;
 
 use self::file::UsersFile;
 use crate::cli::Global;
+use crate::cli::key::to_hex;
 use crate::cli::security::{self, NewUser, Permissions, UserVerb};
 use crate::cluster::endpoints::config_file;
 use crate::cluster::session::{Session, runtime};
@@ -197,10 +197,7 @@ pub(super) fn new_secret() -> Result<String, Answer> {
     let mut bytes = [0; SECRET_BYTES];
     getrandom::getrandom(&mut bytes)
         .map_err(|why| refused(&format!("no random numbers: {why}"), "another machine"))?;
-    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    }))
+    Ok(to_hex(&bytes))
 }
 
 fn list(users: &Users) -> Answer {

@@ -68,7 +68,7 @@ fn listed(dir: &Path) -> Answer {
     let files = match segments(&StdIo, dir) {
         Ok(files) if files.is_empty() => return no_log(dir),
         Ok(files) => files,
-        Err(error) => return failed(&error),
+        Err(error) => return error.into(),
     };
     let mut table = Table::default()
         .right(&["SEGMENT"])
@@ -117,7 +117,7 @@ fn verified(dir: &Path) -> Answer {
     match verify(&StdIo, dir) {
         Ok(Some(verdict)) => sound(dir, &verdict),
         Ok(None) => no_log(dir),
-        Err(error) => failed(&error),
+        Err(error) => error.into(),
     }
 }
 
@@ -169,22 +169,18 @@ fn no_log(dir: &Path) -> Answer {
 
 impl From<Error> for Answer {
     fn from(error: Error) -> Answer {
-        failed(&error)
+        let (exit, result) = match error {
+            Error::Corrupt(_) | Error::Missing { .. } | Error::Foreign { .. } => (Exit::Corrupt, "corrupt"),
+            _ => (Exit::Usage, "unreadable"),
+        };
+        let mut fields = json!({ "verb": "wal", "result": result, "error": error.to_string() });
+        if let Error::Corrupt(corruption) = &error {
+            fields["file"] = json!(corruption.path.display().to_string());
+            fields["offset"] = json!(corruption.offset);
+            fields["after_lsn"] = json!(corruption.after_lsn.get());
+        }
+        Answer::failure(exit, fields, format!("error: {error}\n"))
     }
-}
-
-fn failed(error: &Error) -> Answer {
-    let (exit, result) = match error {
-        Error::Corrupt(_) | Error::Missing { .. } | Error::Foreign { .. } => (Exit::Corrupt, "corrupt"),
-        _ => (Exit::Usage, "unreadable"),
-    };
-    let mut fields = json!({ "verb": "wal", "result": result, "error": error.to_string() });
-    if let Error::Corrupt(corruption) = error {
-        fields["file"] = json!(corruption.path.display().to_string());
-        fields["offset"] = json!(corruption.offset);
-        fields["after_lsn"] = json!(corruption.after_lsn.get());
-    }
-    Answer::failure(exit, fields, format!("error: {error}\n"))
 }
 
 /// Prints records as they are read.

@@ -154,16 +154,15 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// The operations that may come next.
+    fn open_calls(&self) -> impl Iterator<Item = usize> {
+        let nodes = std::iter::successors(self.nodes.get(self.first), |node| self.nodes.get(node.after));
+        nodes.take_while(|node| node.is_call).map(|node| node.op)
+    }
+
     /// A read of `value` that may come next.
     fn next_read(&self, value: u32) -> Option<usize> {
-        let mut at = self.first;
-        while let Some(Node { op, after, .. }) = self.nodes.get(at).filter(|node| node.is_call) {
-            if self.ops[*op].action == Action::Read(value) {
-                return Some(*op);
-            }
-            at = *after;
-        }
-        None
+        self.open_calls().find(|op| self.ops[*op].action == Action::Read(value))
     }
 
     /// Does the write `op`, with unread writes before it, unless it is useless or leads to a state that was tried
@@ -193,18 +192,11 @@ impl<'a> Search<'a> {
 
     /// Answered writes other than `op` that may come next and whose value has no reads left.
     fn unread_writes(&self, op: usize) -> Vec<usize> {
-        let (mut unread, mut at) = (Vec::new(), self.first);
-        while let Some(Node { op: other, after, .. }) = self.nodes.get(at).filter(|node| node.is_call) {
-            if let Action::Write(value) = self.ops[*other].action
-                && *other != op
-                && self.returns[*other].is_some()
-                && self.unread_count.get(&value).is_none_or(|left| *left == 0)
-            {
-                unread.push(*other);
-            }
-            at = *after;
-        }
-        unread
+        let is_unread = |value| self.unread_count.get(&value).is_none_or(|left| *left == 0);
+        self.open_calls()
+            .filter(|other| *other != op && self.returns[*other].is_some())
+            .filter(|other| matches!(self.ops[*other].action, Action::Write(value) if is_unread(value)))
+            .collect()
     }
 
     /// Whether the unanswered write `op` must be tried now.

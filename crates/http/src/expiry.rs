@@ -2,7 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use crate::condition::refuse_conditions;
@@ -51,7 +51,7 @@ async fn change(
         }
         write => outcome::written(&attempt, write)?.expires_at_ms,
     };
-    let mut response = reply::empty(StatusCode::NO_CONTENT);
+    let mut response = StatusCode::NO_CONTENT.into_response();
     reply::add_expiry(response.headers_mut(), expires_at_ms);
     Ok(response)
 }

@@ -34,12 +34,8 @@ pub(crate) async fn hot_keys(State(frontend): Shared, request: Request) -> Resul
     keys.select(only, limit as usize);
     let names = frontend.node.names();
     let name = |id: &KeyspaceId| {
-        names
-            .keyspaces
-            .iter()
-            .find(|name| KeyspaceId::of_name(name) == *id)
-            .cloned()
-            .unwrap_or_else(|| id.to_string())
+        let known = names.keyspaces.iter().find(|name| KeyspaceId::of_name(name) == *id);
+        known.cloned().unwrap_or_else(|| id.to_string())
     };
     let row = |key: &KeyName, mut row: Value| {
         row["keyspace"] = name(&key.keyspace).into();
@@ -51,12 +47,11 @@ pub(crate) async fn hot_keys(State(frontend): Shared, request: Request) -> Resul
         row
     };
     let busy = |key: &BusyKey| row(&key.name, json!({ "reads": key.reads, "writes": key.writes }));
-    let large = |key: &LargeKey| {
-        row(
-            &key.name,
-            key.elements.map_or_else(|| json!({ "bytes": key.bytes }), |it| json!({ "elements": it })),
-        )
+    let size = |key: &LargeKey| match key.elements {
+        Some(elements) => json!({ "elements": elements }),
+        None => json!({ "bytes": key.bytes }),
     };
+    let large = |key: &LargeKey| row(&key.name, size(key));
     let body = json!({
         "window_ms": HotKeys::WINDOW_MS,
         "requests": keys.requests,

@@ -69,7 +69,8 @@ pub(crate) fn percent_decoded(raw: &[u8], plus: Plus) -> Result<Vec<u8>, Problem
             b'%' => {
                 let hex = rest.first_chunk::<2>().and_then(|digits| hex_byte(*digits));
                 rest = rest.get(2..).unwrap_or_default();
-                hex.ok_or_else(bad_percent)?
+                let detail = "% must be followed by two hexadecimal digits; encode % itself as %25";
+                hex.ok_or_else(|| Problem::bad("bad-percent-encoding", detail))?
             }
             b'+' if plus == Plus::Space => b' ',
             other => other,
@@ -81,11 +82,6 @@ pub(crate) fn percent_decoded(raw: &[u8], plus: Plus) -> Result<Vec<u8>, Problem
 fn hex_byte([high, low]: [u8; 2]) -> Option<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     Some((digit(high)? << 4 | digit(low)?) as u8)
-}
-
-fn bad_percent() -> Problem {
-    let detail = "% must be followed by two hexadecimal digits; encode % itself as %25";
-    Problem::bad("bad-percent-encoding", detail)
 }
 
 #[cfg(test)]

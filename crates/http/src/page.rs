@@ -94,7 +94,7 @@ async fn serve(name: &str, request: Request) -> Response {
     };
     let etag = format!("\"{:016x}\"", xxh3_64(bytes));
     let mut response = if reply::has_etag(request.headers(), &etag) {
-        reply::empty(StatusCode::NOT_MODIFIED)
+        StatusCode::NOT_MODIFIED.into_response()
     } else {
         reply::with_type(StatusCode::OK, bytes.into(), media_type(name))
     };

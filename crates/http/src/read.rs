@@ -1,7 +1,7 @@
 //! The read of one key: its request to the node, and the HTTP answer for the result.
 
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
 use quorate_types::{CausalContext, KeyspaceId, Level, Receipt, Record, Refusal};
@@ -61,7 +61,7 @@ impl KeyRead {
             ResponseBody::Siblings(found)
                 if !found.values.is_empty() && condition::is_not_modified(headers, None)? =>
             {
-                reply::empty(StatusCode::NOT_MODIFIED)
+                StatusCode::NOT_MODIFIED.into_response()
             }
             ResponseBody::Siblings(found) => {
                 siblings::response(&found, self.format, &names, reply.receipt.as_deref())
@@ -137,7 +137,7 @@ fn found(record: &Record, format: Format, headers: &HeaderMap) -> Result<Respons
     let value = record.value.clone().unwrap_or_default();
     let mut response = match format {
         _ if condition::is_not_modified(headers, Some(record.version))? => {
-            reply::empty(StatusCode::NOT_MODIFIED)
+            StatusCode::NOT_MODIFIED.into_response()
         }
         Format::Raw => reply::raw(value),
         Format::Json => reply::json(StatusCode::OK, &ReadBody { message: "found", value: Text::of(&value) }),

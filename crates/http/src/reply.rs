@@ -97,13 +97,6 @@ pub(crate) fn raw(bytes: Bytes) -> Response {
     with_type(StatusCode::OK, bytes, "application/octet-stream")
 }
 
-/// An answer without a body.
-pub(crate) fn empty(status: StatusCode) -> Response {
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = status;
-    response
-}
-
 pub(crate) fn with_type(status: StatusCode, bytes: Bytes, media_type: &'static str) -> Response {
     let mut response = Response::new(Body::from(bytes));
     *response.status_mut() = status;

@@ -6,7 +6,7 @@
 //! Source: HTML Living Standard §9.2 (server-sent events).
 
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 
@@ -21,11 +21,9 @@ const CONTENT_TYPE: &str = "text/event-stream; charset=utf-8";
 const RETRY_MS: u32 = 2_000;
 
 pub(crate) fn response(body: Body) -> Response {
-    let mut response = Response::new(body);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
     // Without this, nginx holds the events back until its buffer is full.
-    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-    response
+    let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
+    ([(header::CONTENT_TYPE, CONTENT_TYPE), unbuffered], body).into_response()
 }
 
 /// One event. If `id` is empty, the client keeps the one that it has.

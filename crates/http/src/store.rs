@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, request};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use quorate_types::{CausalContext, KeyspaceId, Version};
 use quorate_wire::{ChangeId, Command, RequestBody, ResponseBody};
@@ -182,7 +182,7 @@ async fn write(
             .map_err(|problem| outcome::with_cause(problem, reply.receipt.as_deref()))
             .map_err(failed)?,
     };
-    let mut response = reply::empty(StatusCode::NO_CONTENT);
+    let mut response = StatusCode::NO_CONTENT.into_response();
     if let ResponseBody::SiblingWritten { context, .. } = reply.body {
         reply::add(response.headers_mut(), CONTEXT, &context.to_string());
     } else {

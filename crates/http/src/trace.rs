@@ -34,15 +34,11 @@ impl RequestTrace {
         let Trace { id, parent, .. } = self.trace;
         error_span!("request", trace = %id, parent = %parent, span = %self.span)
     }
-
-    fn outgoing(&self) -> Trace {
-        self.trace.passed_on_by(self.span)
-    }
 }
 
 /// Runs `future` with `trace` as the [`current`] one.
 pub(crate) async fn scope<T>(trace: Option<RequestTrace>, future: impl Future<Output = T>) -> T {
-    CURRENT.scope(trace.as_ref().map(RequestTrace::outgoing), future).await
+    CURRENT.scope(trace.map(|request| request.trace.passed_on_by(request.span)), future).await
 }
 
 /// The trace to pass on with requests to the node, if the current request has one.

@@ -129,8 +129,8 @@ mod tests {
     fn a_node_holds_the_partitions_in_whose_preference_lists_it_is() {
         let topology = crate::tests::listed(5);
         let held = PartitionSet::held_by(NodeId(2), &topology);
-        let expected =
-            PartitionId::all().filter(|partition| topology.ring().is_replica(*partition, 3, NodeId(2)));
+        let expected = PartitionId::all()
+            .filter(|partition| topology.ring().replicas(*partition, 3).contains(&NodeId(2)));
         assert!(held.iter().eq(expected));
         assert!((2_000..3_000).contains(&held.len()), "three fifths: {held:?}");
         assert_eq!(PartitionSet::held_by(NodeId(9), &topology), PartitionSet::EMPTY);

@@ -135,11 +135,6 @@ impl Ring {
         &self.lists[first..first + n.min(self.width)]
     }
 
-    /// Whether `node` holds one of the `n` copies of `partition`.
-    pub fn is_replica(&self, partition: PartitionId, n: usize, node: NodeId) -> bool {
-        self.replicas(partition, n).contains(&node)
-    }
-
     /// The replication factor of `keyspace`, if there is such a keyspace.
     pub fn n(&self, keyspace: KeyspaceId) -> Option<usize> {
         let at = self.keyspaces.binary_search_by_key(&keyspace, |&(id, _)| id).ok()?;

@@ -87,7 +87,8 @@ fn a_sparse_ring_goes_clockwise_to_the_first_vnode() {
     assert_eq!(ring.replicas(PartitionId(101), 3), [n2, n3, n1]);
     assert_eq!(ring.replicas(PartitionId(4001), 9), [n1, n2, n3]);
     assert_eq!(ring.replicas(PartitionId(0), 0), []);
-    assert!(ring.is_replica(PartitionId(101), 2, n3) && !ring.is_replica(PartitionId(101), 2, n1));
+    let replicas = ring.replicas(PartitionId(101), 2);
+    assert!(replicas.contains(&n3) && !replicas.contains(&n1));
 }
 
 #[test]

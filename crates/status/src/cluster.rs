@@ -244,18 +244,6 @@ impl ClusterStatus {
         empty
     }
 
-    /// The nodes that recover from the loss of their disks, with the number of incomplete partitions and the seconds left, if
-    /// known.
-    pub fn behind(&self) -> Vec<(&str, u64, Option<u64>)> {
-        let behind = self.answering().map(|status| {
-            let partitions = Figure::PartitionsBehind.of(status).unwrap_or_default();
-            (&*status.name, partitions, Figure::CatchUpSecondsLeft.of(status))
-        });
-        let mut behind: Vec<_> = behind.filter(|(_, partitions, _)| *partitions > 0).collect();
-        behind.sort_unstable();
-        behind
-    }
-
     /// The hashes of the nodes' rings, and how many nodes have each.
     pub fn rings(&self) -> BTreeMap<u64, usize> {
         let mut rings = BTreeMap::new();

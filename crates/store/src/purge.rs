@@ -84,17 +84,6 @@ impl Store {
         self.bucket(keyspace, partition).map_or(Timestamp(0), |(bucket, _)| bucket.purged)
     }
 
-    /// The partitions that are sealed, each up to when. O(partitions).
-    pub fn seals(&self) -> impl Iterator<Item = PartitionMark> {
-        let StoreConfig { shard, shards, .. } = self.config();
-        let buckets = self.keyspaces.iter().flat_map(move |(&id, keyspace)| {
-            keyspace.buckets.iter().enumerate().map(move |(slot, bucket)| (id, slot, bucket.sealed))
-        });
-        buckets.filter(|&(_, _, through)| through > Timestamp(0)).map(move |(keyspace, slot, through)| {
-            PartitionMark { keyspace, partition: PartitionId((slot * shards + shard) as u16), through }
-        })
-    }
-
     /// Whether a write of `version` is too late for `key`: it is at or below the seal, and the key has no record at least
     /// as new that survives the purge. The record that superseded it may be purged.
     ///

@@ -76,9 +76,8 @@ impl Recorder {
 
     /// A read begins; its number.
     pub fn get(&self, worker: u64, key: &Bytes, overrides: Overrides) -> u64 {
-        self.begin(worker, overrides.level.unwrap_or(self.levels.read), |_| Request::Get {
-            key: checked(key),
-        })
+        let level = overrides.level.unwrap_or(self.levels.read);
+        self.begin(worker, level, |_| Request::Get { key: checked(key) })
     }
 
     /// A write begins: its number, and its value, which is `filler` with the number at its front.
@@ -95,9 +94,8 @@ impl Recorder {
 
     /// A deletion begins; its number.
     pub fn delete(&self, worker: u64, key: &Bytes, overrides: Overrides) -> u64 {
-        self.begin(worker, overrides.level.unwrap_or(self.levels.write), |_| Request::Delete {
-            key: checked(key),
-        })
+        let level = overrides.level.unwrap_or(self.levels.write);
+        self.begin(worker, level, |_| Request::Delete { key: checked(key) })
     }
 
     /// Something happened to `node`.

@@ -51,7 +51,8 @@ impl Background {
         let (mut sigint, mut sigterm) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
         let mut sighup = listen(SignalKind::hangup())?;
         let (ctrl_c, action) = watch::channel(CtrlC::EndsShell);
-        let left = Cleanup::of(temporary)?;
+        let err = io::stderr().as_fd().try_clone_to_owned()?.into();
+        let left = Cleanup { temporary, terminal: tcgetattr(io::stdin()).ok(), err };
         let (interrupt, interrupts) = watch::channel(0);
         let thread = std::thread::Builder::new().name("client".to_owned()).spawn(move || {
             let signal = runtime.block_on(async {
@@ -117,14 +118,6 @@ struct Cleanup {
 }
 
 impl Cleanup {
-    fn of(temporary: Option<PathBuf>) -> io::Result<Cleanup> {
-        Ok(Cleanup {
-            temporary,
-            terminal: tcgetattr(io::stdin()).ok(),
-            err: io::stderr().as_fd().try_clone_to_owned()?.into(),
-        })
-    }
-
     fn clean_up(&self) {
         if let Some(folder) = &self.temporary {
             // The nodes still run: under another name they can't add to it.

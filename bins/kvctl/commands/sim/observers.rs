@@ -24,20 +24,12 @@ pub struct Observers<'a> {
     history: Option<(&'a Path, io::Result<Writer<BufWriter<File>>>)>,
 }
 
-/// A file that could not be written completely.
-#[derive(Debug)]
-pub struct IncompleteFile {
-    flag: &'static str,
-    file: String,
-    error: io::Error,
-}
-
 /// Adds errors for incomplete files to `answer`. Then even a successful run exits with an error.
-pub fn with_incomplete_files(mut answer: Answer, incomplete: &[IncompleteFile]) -> Answer {
-    for IncompleteFile { flag, file, error } in incomplete {
+pub fn with_incomplete_files(mut answer: Answer, incomplete: &[String]) -> Answer {
+    for problem in incomplete {
         let state = "the run is complete, the file is not";
         let advice = "a file on a disk with more free space";
-        let _ = writeln!(answer.note, "error: {flag} {file}: {error}\n  state: {state}\n  try:   {advice}");
+        let _ = writeln!(answer.note, "error: {problem}\n  state: {state}\n  try:   {advice}");
         if answer.exit == Exit::Ok {
             answer.exit = Exit::Usage;
         }
@@ -66,15 +58,15 @@ impl<'a> Observers<'a> {
         Observers { printer, events, history }
     }
 
-    /// Finishes all files. Returns the incomplete ones.
+    /// Finishes all files. Returns the flag, the path and the error of each that could not be written completely.
     ///
     /// # Errors
     /// If a line could not be printed.
-    pub fn finish(self, report: &Report) -> io::Result<Vec<IncompleteFile>> {
+    pub fn finish(self, report: &Report) -> io::Result<Vec<String>> {
         let events = self.events.map(|(path, events)| ("--events", path, events.finish(report)));
         let history = self.history.map(|(path, to)| ("--history", path, to.and_then(|mut to| to.flush())));
         let incomplete = |(flag, path, ended): (&'static str, &Path, io::Result<()>)| {
-            ended.err().map(|error| IncompleteFile { flag, file: path.display().to_string(), error })
+            ended.err().map(|error| format!("{flag} {}: {error}", path.display()))
         };
         match self.printer.and_then(|printer| printer.failed) {
             Some(error) => Err(error),

@@ -67,7 +67,8 @@ pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answe
             total.events as f64 / seconds / 1e3
         );
     }
-    let fallen = fallen_shares(results, &total);
+    // The rules that were judged less often than their recorded floors allow.
+    let fallen = if results.has_floors { total.missed_floors() } else { Vec::new() };
     let exit = match total.ending() {
         Ending::Well if !fallen.is_empty() => Exit::Undecided,
         Ending::Well => Exit::Ok,
@@ -80,11 +81,6 @@ pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answe
         write_ending(&total, again, &mut text);
     }
     Answer::new(exit, text, fields(results, &total, hash.as_deref(), name))
-}
-
-/// The rules that were judged less often than their recorded floors allow.
-fn fallen_shares(results: &Results, total: &Sweep) -> Vec<String> {
-    if results.has_floors { total.missed_floors() } else { Vec::new() }
 }
 
 fn write_missed(missed: &[&str], text: &mut String) {

@@ -8,7 +8,7 @@ use quorate_status::{ClusterStatus, Quota};
 use quorate_store::Store;
 use quorate_types::limits::{RESERVED_KEY_PREFIX, SIBLINGS_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, Limit};
-use quorate_wire::{Figure, KeyspaceSpec, KeyspaceStatus, NodeStatus, RingKeyspace};
+use quorate_wire::{Figure, KeyspaceSpec, NodeStatus, RingKeyspace};
 
 use super::Room;
 use super::transactions::{check_write, write_bytes};
@@ -117,7 +117,7 @@ impl Capacity {
 
     /// Adds a key that has `bytes` with its values to `need`, unless it may replace one of the cluster.
     pub fn add(&self, need: &mut Need, spec: &KeyspaceSpec, key: &[u8], bytes: usize) {
-        let stored = self.stored(spec.id).map(|keyspace| keyspace.keys);
+        let stored = self.cluster.reports_of(spec.id).map(|keyspace| keyspace.keys);
         let (replaceable, copies) =
             (need.replaceable.entry(spec.id).or_insert_with(|| stored.sum()), self.copies(spec));
         let [added_bytes, added_keys] = need.added.entry(spec.id).or_default();
@@ -177,7 +177,7 @@ impl Capacity {
     }
 
     fn stored_sum(&self, id: KeyspaceId, at: usize) -> u64 {
-        self.stored(id).map(|it| [it.bytes, it.keys][at]).sum()
+        self.cluster.reports_of(id).map(|it| [it.bytes, it.keys][at]).sum()
     }
 
     fn exceeded_quotas(&self, need: &Need) -> Vec<String> {
@@ -196,11 +196,6 @@ impl Capacity {
             }
         }
         exceeded
-    }
-
-    /// What each node holds of a keyspace.
-    fn stored(&self, id: KeyspaceId) -> impl Iterator<Item = &KeyspaceStatus> {
-        self.cluster.answering().flat_map(|it| &it.keyspaces).filter(move |it| it.id == id)
     }
 
     /// The copies that the keyspace has in the cluster, or gets there.

@@ -87,9 +87,8 @@ impl Lease {
             }
             self.renew()?;
         }
-        Err(self
-            .client
-            .problem(&format!("{} can't be renewed in time", self.key), "check the server, then again"))
+        let what = format!("{} can't be renewed in time", self.key);
+        Err(self.client.problem(&what, "check the server, then again"))
     }
 
     fn renewed(&self) -> MutexGuard<'_, SystemTime> {
@@ -144,9 +143,8 @@ impl Lease {
         {
             response = put(("if-match", last.etag.trim_matches('"')))?;
             if response.status == PRECONDITION_FAILED && self.is_unchanged(last)? {
-                return Err(self
-                    .client
-                    .unexpected(&format!("If-Match fails with the current ETag of {}", self.key)));
+                let what = format!("If-Match fails with the current ETag of {}", self.key);
+                return Err(self.client.unexpected(&what));
             }
         }
         match response.status {

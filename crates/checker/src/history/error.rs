@@ -79,8 +79,6 @@ pub struct LineError {
     pub what: String,
     /// The byte within the line, from 1.
     pub column: usize,
-    /// Whether the line only ends too early.
-    pub is_cut_short: bool,
 }
 
 impl From<serde_json::Error> for LineError {
@@ -91,7 +89,7 @@ impl From<serde_json::Error> for LineError {
             "invalid unicode code point" => "this is not UTF-8",
             what => what,
         };
-        LineError { what: what.to_owned(), column: error.column(), is_cut_short: error.is_eof() }
+        LineError { what: what.to_owned(), column: error.column() }
     }
 }
 

@@ -133,7 +133,7 @@ pub struct History {
     events: usize,
     unanswered: usize,
     last_ns: u64,
-    torn_line: Option<u64>,
+    pub(super) torn_line: Option<u64>,
     ballots: Option<BTreeMap<KeyName, BTreeSet<Timestamp>>>,
     insight: Insight,
     /// The keyspaces that are caches; `None`: unknown.
@@ -337,10 +337,6 @@ impl History {
 
     fn index_of(&self, id: u64) -> Option<usize> {
         self.ops.binary_search_by_key(&id, |op| op.id).ok()
-    }
-
-    pub(super) fn set_torn_line(&mut self, line: u64) {
-        self.torn_line = Some(line);
     }
 
     /// The number of the last line, if it is incomplete and was ignored: the recorder was stopped.

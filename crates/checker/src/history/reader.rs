@@ -103,9 +103,7 @@ pub fn read(from: impl BufRead, limits: Limits) -> Result<History, HistoryError>
     while let Some(event) = reader.next_event()? {
         history.push(event).map_err(|source| HistoryError::Refused { line: reader.line(), source })?;
     }
-    if reader.torn {
-        history.set_torn_line(reader.line());
-    }
+    history.torn_line = reader.torn.then(|| reader.line());
     Ok(history)
 }
 

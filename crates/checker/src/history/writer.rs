@@ -29,9 +29,4 @@ impl<W: Write> Writer<W> {
     pub fn flush(&mut self) -> io::Result<()> {
         self.to.flush()
     }
-
-    /// The underlying writer.
-    pub fn into_inner(self) -> W {
-        self.to
-    }
 }

@@ -199,12 +199,13 @@ fn counted() -> Vec<Event> {
 }
 
 fn written(header: &Header, events: &[Event]) -> String {
-    let mut writer = Writer::new(Vec::new(), header).unwrap();
+    let mut bytes = Vec::new();
+    let mut writer = Writer::new(&mut bytes, header).unwrap();
     for event in events {
         writer.write(event).unwrap();
     }
     writer.flush().unwrap();
-    String::from_utf8(writer.into_inner()).unwrap()
+    String::from_utf8(bytes).unwrap()
 }
 
 fn read_back(text: &str) -> (Header, Vec<Event>) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use quorate_types::{ReadOutcome, Sibling};
 use quorate_wire::{ResponseBody, WatchFilter, WatchQuery, WatchStart};
 use tokio::time::Instant;
@@ -125,7 +125,7 @@ impl KeyState {
     fn add_to(self, mut response: Response) -> Response {
         let Some(tag) = self.tag else { return response };
         if self.is_known && response.status() != StatusCode::NOT_FOUND {
-            response = reply::empty(StatusCode::NOT_MODIFIED);
+            response = StatusCode::NOT_MODIFIED.into_response();
         }
         reply::add(response.headers_mut(), header::ETAG, &tag);
         response

@@ -19,7 +19,7 @@ fn the_founding_keeps_tag_and_places_and_a_new_disk_changes_those_of_its_partiti
     let admitted = founded.after(&Step::Admit { node: NodeId(2), disk: DiskId(9) }).unwrap();
     assert_ne!(admitted.tag(), ring.hash());
     for partition in PartitionId::all() {
-        let has_copy = ring.is_replica(partition, 3, NodeId(2));
+        let has_copy = ring.replicas(partition, 3).contains(&NodeId(2));
         let (bucket, replicas) = (bucket(partition), ring.replicas(partition, 3));
         assert_eq!(admitted.has_changed_since(&founded, bucket), has_copy);
         assert_eq!(admitted.admits(founded.tag(), bucket, replicas[0]).is_ok(), !has_copy);

@@ -27,11 +27,6 @@ impl LatencyHistogram {
         self.sum_ns = self.sum_ns.saturating_add(other.sum_ns);
     }
 
-    #[cfg(test)]
-    pub(crate) fn count(&self) -> u64 {
-        self.buckets.iter().sum()
-    }
-
     pub(crate) fn sum_seconds(&self) -> f64 {
         self.sum_ns as f64 / 1e9
     }
@@ -55,7 +50,7 @@ mod tests {
         }
         let filled: Vec<_> = latency.buckets().into_iter().filter(|&(_, count)| count > 0).collect();
         assert_eq!(filled, [(0.000_025, 2), (0.000_05, 1), (10.0, 1), (f64::INFINITY, 1)]);
-        assert_eq!(latency.count(), 5);
+        assert_eq!(latency.buckets.iter().sum::<u64>(), 5);
         assert!((latency.sum_seconds() - 20.000_050_002).abs() < 1e-9);
     }
 }

@@ -269,7 +269,10 @@ mod tests {
         ];
         assert_eq!(rows, expected);
         assert!(counted().all(|row| (row.verb, row.level) == ("get", "ALL")));
-        let counts = sum.latencies().map(|(.., latency)| latency.count()).filter(|count| *count > 0);
+        let counts = sum
+            .latencies()
+            .map(|(.., latency)| latency.buckets.iter().sum::<u64>())
+            .filter(|count| *count > 0);
         let counts: Vec<_> = counts.collect();
         assert_eq!(counts, [2, 2, 2]);
     }

@@ -10,12 +10,6 @@ labels! {
     pub(crate) Protocol: Tcp = "tcp", Resp = "resp", Http = "http"
 }
 
-impl Protocol {
-    pub(crate) fn word(self) -> &'static str {
-        Protocol::WORDS[self as usize]
-    }
-}
-
 labels! {
     /// The result of a request.
     pub(crate) Outcome: Found = "found", Deleted = "deleted", NotFound = "not_found", Written = "written", Answered = "answered",
@@ -24,6 +18,10 @@ labels! {
 }
 
 impl Protocol {
+    pub(crate) fn word(self) -> &'static str {
+        Protocol::WORDS[self as usize]
+    }
+
     pub(crate) fn of(connection: ConnectionId) -> Protocol {
         if connection.is_http() {
             Protocol::Http

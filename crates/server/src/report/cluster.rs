@@ -1,6 +1,5 @@
 //! The cluster as this node sees it, for the dashboard, health checks and metrics. Only the dashboard asks other nodes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,15 +51,12 @@ pub(super) fn with_own(state: &NodeState, mut own: Option<NodeStatus>) -> Cluste
     let view = state.ring_view(&active);
     let mut statuses: Vec<_> = view.nodes.iter().map(|member| own.take_if(|_| member.node == node)).collect();
     statuses.extend(own.map(Some));
+    let ring = Arc::clone(active.topology.ring());
     ClusterStatus {
-        view,
-        ring: Some(Arc::clone(active.topology.ring())),
         topology: Some(active.topology),
-        statuses,
         seen_by: Some(node),
-        repairs: BTreeMap::new(),
         faults: state.fault().map(|fault| (state.identity.name.clone(), fault)).into_iter().collect(),
-        peer_reasons: Vec::new(),
+        ..ClusterStatus::new(view, Some(ring), statuses)
     }
 }
 

@@ -12,19 +12,16 @@ use super::table::{Kind, Metric, table};
 /// All metrics of `snapshot` that have samples.
 pub(crate) fn exposition(snapshot: Snapshot) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Exposed(snapshot)));
+    registry.register_collector(Box::new(snapshot));
     let mut out = String::new();
     text::encode(&mut out, &registry).expect("writing to a String can't fail");
     out
 }
 
-#[derive(Debug)]
-struct Exposed(Snapshot);
-
-impl Collector for Exposed {
+impl Collector for Snapshot {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         for metric in table() {
-            let samples = metric.samples(&self.0);
+            let samples = metric.samples(self);
             if !samples.is_empty() {
                 encode(&metric, samples, &mut encoder)?;
             }

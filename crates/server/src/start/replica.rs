@@ -113,11 +113,6 @@ impl Replica {
         self.threads.http.as_ref().map(|http| http.local_addr)
     }
 
-    /// The address of the listener for operators.
-    pub fn admin_addr(&self) -> Option<SocketAddr> {
-        self.threads.admin.as_ref().map(|admin| admin.local_addr)
-    }
-
     /// Whether its listeners require TLS.
     pub fn requires_tls(&self) -> bool {
         self.state.security.policy().requires_tls()

@@ -35,10 +35,6 @@ pub struct Reserve {
 
 impl Reserve {
     /// The reserve of the data directory `dir`; nothing is read or written yet.
-    pub fn of(io: Arc<dyn Io>, dir: &Path) -> Reserve {
-        Reserve::with_bytes(io, dir, RESERVE_BYTES)
-    }
-
     pub(super) fn with_bytes(io: Arc<dyn Io>, dir: &Path, bytes: u64) -> Reserve {
         let (path, inodes_dir) = (dir.join("reserve"), dir.join("reserve-inodes"));
         Reserve { io, path, inodes_dir, bytes, is_spent: AtomicBool::new(false) }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_store::Store;
 use quorate_store::disk::Opened;
 use quorate_store::log::{self, KIND_CLOCK_CEILING, KIND_DROP, KIND_PURGE, KIND_SEAL, PartitionMark};
-use quorate_types::{BucketId, Generation, Record, Timestamp, Token, TruncationMark};
+use quorate_types::{BucketId, Generation, PartitionId, Record, Timestamp, Token, TruncationMark};
 
 use crate::support::*;
 
@@ -138,7 +138,14 @@ fn mark(node: &mut Opened, kind: u8, key: &[u8], through: u64) {
 }
 
 fn seals(stores: &[Store]) -> BTreeSet<(u16, Timestamp)> {
-    stores.iter().flat_map(Store::seals).map(|mark| (mark.partition.0, mark.through)).collect()
+    let of_keyspace = |keyspace| {
+        PartitionId::all().map(move |at| (at.0, stores[at.shard(stores.len())].sealed(keyspace, at)))
+    };
+    [KEYSPACE, REMOVED]
+        .into_iter()
+        .flat_map(of_keyspace)
+        .filter(|(_, through)| *through > Timestamp(0))
+        .collect()
 }
 
 #[test]

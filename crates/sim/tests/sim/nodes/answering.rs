@@ -124,7 +124,7 @@ impl Bench {
     fn key(&self, wanted: (bool, bool)) -> Bytes {
         let fits = |key: &String| {
             let partition = self.ring.token(key.as_bytes()).partition();
-            let here = self.ring.is_replica(partition, 3, id(0));
+            let here = self.ring.replicas(partition, 3).contains(&id(0));
             (here, partition.shard(2) == 0) == wanted
         };
         (0..100_000).map(|i| format!("key{i}")).find(fits).expect("some key fits").into()
