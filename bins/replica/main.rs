@@ -30,7 +30,6 @@ use single::Single;
 #[command(name = "replica", version, about, after_help = format!("Examples:\n{EXAMPLES}\n\n{SIGNALS_AND_EXIT_CODES}"))]
 #[command(group = ArgGroup::new("alone").args(["single", "redis"]).multiple(true))]
 #[command(group = ArgGroup::new("has_addr").args(["addr", "single", "redis"]).multiple(true))]
-#[command(group = ArgGroup::new("has_resp_addr").args(["resp_addr", "single", "redis"]).multiple(true))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Args {
     /// Run one node on 127.0.0.1 without a configuration file, with its data in ~/.local/share/quorate.

@@ -31,7 +31,7 @@ pub(crate) struct NodeFlags {
     #[arg(long, requires = "has_addr", value_name = "HOST:PORT")]
     resp_addr: Option<String>,
     /// Address for clients that are set up for Redis Sentinel.
-    #[arg(long, requires = "has_resp_addr", value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT")]
     sentinel_addr: Option<String>,
     /// Address for HTTP clients.
     #[arg(long, requires = "has_addr", value_name = "HOST:PORT")]

@@ -195,7 +195,7 @@ pub struct Share {
 
 #[derive(Subcommand, Debug)]
 pub enum KeyspaceVerb {
-    /// Lists the keyspaces with their settings
+    /// Lists the keyspaces with their settings and the numbers of their Redis databases
     List,
     /// Creates a keyspace
     #[command(

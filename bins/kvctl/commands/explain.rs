@@ -14,8 +14,7 @@ use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::text::{Names, bytes, counted, elapsed, json_bytes, time};
 
-/// The levels that a verdict describes, with one data centre and with several.
-const LEVELS: &[Level] = &[Level::One, Level::Quorum, Level::All];
+/// The levels that a verdict describes in a cluster with several data centres.
 const LOCAL_LEVELS: &[Level] = &[Level::LocalOne, Level::LocalQuorum];
 
 /// The replicas in one data centre.
@@ -53,7 +52,7 @@ fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Name
                 writeln!(text, "  {name:width$}  {role:9}  {}", replica_text(replica, explanation, names));
             rows.push(replica_json(replica, &role, explanation, names));
         }
-        let levels = if datacenter.is_some() { LOCAL_LEVELS } else { LEVELS };
+        let levels = if datacenter.is_some() { LOCAL_LEVELS } else { &levels_for(group.n) };
         let _ = writeln!(text, "verdict: {}", verdict(explanation, &group, levels, names));
     }
     if current(explanation).any(|replica| replica.copy.is_in_transaction()) {
@@ -74,6 +73,12 @@ fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Name
         "replicas": rows,
     });
     Answer::new(Exit::Ok, text, fields)
+}
+
+/// The levels that a verdict describes with one data centre. `TWO` and `THREE` are among them if they are less than a majority.
+fn levels_for(n: u8) -> Vec<Level> {
+    let minorities = [Level::Two, Level::Three].into_iter().take(usize::from(n / 2).saturating_sub(1));
+    [Level::One].into_iter().chain(minorities).chain([Level::Quorum, Level::All]).collect()
 }
 
 /// The replicas by data centre. If the cluster has only one, it has no name.
@@ -348,33 +353,39 @@ mod tests {
     fn the_verdict_is_true_for_each_level_whichever_replicas_are_asked() {
         let version = Version::new(Timestamp::from_parts(2_000, 0), NodeId(4));
         let held = || CopyView::Present { version, expiry: Expiry { version, at_ms: None }, value_bytes: 1 };
-        let said = |copies: [CopyView; 3]| {
-            let views = (1..).zip(copies).map(|(node, copy)| view(node, copy)).collect::<Vec<_>>();
+        let said = |copies: &[CopyView]| {
+            let n = copies.len() as u8;
+            let views = (1..).zip(copies).map(|(node, copy)| view(node, copy.clone())).collect::<Vec<_>>();
             let winner = views.iter().any(|view| view.copy == held()).then_some(version);
             let (token, partition) = (Token(1), PartitionId(0));
             let (explanation, names) =
-                (Explanation { token, partition, n: 3, replicas: views, winner }, Names::default());
-            verdict(&explanation, &groups(&explanation, &names)[&None], LEVELS, &names)
+                (Explanation { token, partition, n, replicas: views, winner }, Names::default());
+            verdict(&explanation, &groups(&explanation, &names)[&None], &levels_for(n), &names)
         };
         let (absent, silent) = (CopyView::Absent, CopyView::Silent);
         let state = "of 3 replicas have the newest version; a read";
-        assert_eq!(said([held(), held(), held()]), format!("3 {state} at any level returns it"));
+        assert_eq!(said(&[held(), held(), held()]), format!("3 {state} at any level returns it"));
         assert_eq!(
-            said([held(), absent.clone(), held()]),
+            said(&[held(), absent.clone(), held()]),
             format!("2 {state} at ONE may miss it, at QUORUM returns it, at ALL returns it")
         );
         assert_eq!(
-            said([absent.clone(), held(), absent.clone()]),
+            said(&[absent.clone(), held(), absent.clone()]),
             format!("1 {state} at ONE may miss it, at QUORUM may miss it, at ALL returns it")
         );
         assert_eq!(
-            said([held(), silent.clone(), silent]),
+            said(&[held(), silent.clone(), silent]),
             format!(
                 "1 {state} at ONE returns it, at QUORUM fails without 00000002, 00000003, \
                  at ALL fails without 00000002, 00000003"
             )
         );
+        assert_eq!(
+            said(&[held(), held(), absent.clone(), held()]),
+            "3 of 4 replicas have the newest version; a read at ONE may miss it, at TWO returns it, \
+             at QUORUM returns it, at ALL returns it"
+        );
         let nothing = "no replica that answered has the key; a read at any level finds nothing";
-        assert_eq!(said([absent.clone(), absent.clone(), absent]), nothing);
+        assert_eq!(said(&[absent.clone(), absent.clone(), absent]), nothing);
     }
 }

@@ -16,6 +16,7 @@ use quorate_wire::{Change, NodeSettings};
 
 use crate::cli::topology::{AskedNode, ChangeArgs, Keyspace, KeyspaceVerb, Share, Topology, TopologyVerb};
 use crate::cluster::session::{Session, rejected};
+use crate::commands::databases;
 use crate::output::answer::{Answer, Ended, Screen};
 use report::AdminSession;
 pub use upgrade::upgrade;
@@ -91,7 +92,11 @@ fn settings(names: &[String], addrs: &[String], share: &Share) -> Result<Vec<Nod
 pub async fn keyspace(session: &Session, args: &Keyspace, screen: &mut Screen<'_>) -> Ended {
     let admin = AdminSession::new(session, "keyspace", &args.asked)?;
     let (change, how) = match args.verb.as_ref().unwrap_or(&KeyspaceVerb::List) {
-        KeyspaceVerb::List => return Ok(screen.show(&tables::keyspaces(&admin.newest().await?.topology))?),
+        KeyspaceVerb::List => {
+            let (report, databases) =
+                (admin.newest().await?, databases::keyspaces(session, "keyspace").await?);
+            return Ok(screen.show(&tables::keyspaces(&report.topology, &databases))?);
+        }
         KeyspaceVerb::Create(args) => {
             (Change::CreateKeyspace { name: args.name.clone(), edit: args.settings.0.clone() }, args.how)
         }

@@ -129,8 +129,8 @@ fn check_request<'a>(
     check_level(spec, level)?;
     let is_round = matches!(operation, Operation::Round);
     if (is_round || level == Level::Linearizable) && policy.has_siblings() {
-        let what =
-            "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
+        let what = "hashes and other collections, counters, changes of an expiry, compare-and-set and LINEARIZABLE \
+                    in a keyspace with siblings; use one with conflict = lww";
         return Err(Refusal::Unsupported { what: what.to_owned() });
     }
     Ok(Checked { keyspace, bucket, level, operation })

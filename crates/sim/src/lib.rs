@@ -24,7 +24,7 @@
 //! What the clients of a run saw is a [`history`] (re-exported from `quorate-checker`), which [`check`] searches for
 //! violations. `kvctl check` does the same for a history from a real cluster.
 //!
-//! For your own tests, begin with [`testkit`]. Only that, [`cluster`] and the formats of plans, events and histories are
+//! For your own tests, begin with [`testkit`]. Only that and the formats of plans, events and histories are
 //! stable. All other modules are internal to Quorate and may change in any release.
 //!
 //! # Guaranteed

@@ -32,7 +32,7 @@
 //! ```
 //!
 //! The length counts what follows the checksum; the checksum covers the same bytes. All messages of a tick that go
-//! to one receiver share a frame, a checksum and a write to the socket. `docs/internals/formats.md` has every byte.
+//! to one receiver share a frame, a checksum and a write to the socket. `docs/internals/formats.md` has the layout.
 //!
 //! # Guaranteed
 //! - Any bytes decode to messages or to a typed error: no panic, no more than 256 bytes of memory per byte of input,

@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //! - a type byte is never used for something else, in any version;
-//! - the version of a kind changes when a byte of its body changes its meaning; fields are never added in place,
-//!   enum variants never reordered (postcard is not self-describing).
+//! - the version of a kind changes when a byte of its body changes its meaning; only optional fields are added, at the end,
+//!   and enum variants are never reordered (postcard is not self-describing).
 
 use std::fmt;
 

@@ -192,7 +192,8 @@ pub enum PeerMessage {
     Expiring(Vec<crate::room::QuotaPart>),
     /// Sent by the dialler to the shard of the keys. Needs protocol 12.
     Hold(Box<crate::Hold>),
-    /// For each serial keyspace that evicts, how many keys it may have before they fill the sender's memory. Sent with `Quotas`.
+    /// For each serial keyspace that evicts, how many keys it may have before they fill the sender's memory. Sent every 200 ms
+    /// while the list is not empty, and once when it has become empty.
     KeysThatFit(Vec<(KeyspaceId, u64)>),
     /// Sent by the dialler's shard 0 to that of the peer each second, while any node has a delay to report.
     Delays(Box<crate::Delays>),

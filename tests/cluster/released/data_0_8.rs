@@ -27,10 +27,12 @@ fn assert_contents(mut cluster: Cluster, recorded: &str) {
     let json_in = |file| serde_json::from_str::<Value>(&cluster.text(file)).expect("JSON");
     let cart = cluster.attempt("get cart7 --keyspace carts -o json --timeout 30s").json();
     assert_eq!(cart["siblings"], json_in("cart7.json")["siblings"]);
-    assert_eq!(
-        cluster.run("keyspace list -o json").json()["keyspaces"],
-        json_in("keyspaces.json")["keyspaces"]
-    );
+    let mut listed = cluster.run("keyspace list -o json").json();
+    // The number of a database is not stored, and 0.8.0 did not list it.
+    for keyspace in listed["keyspaces"].as_array_mut().expect("a list") {
+        keyspace.as_object_mut().expect("an object").remove("database");
+    }
+    assert_eq!(listed["keyspaces"], json_in("keyspaces.json")["keyspaces"]);
 }
 
 #[test]

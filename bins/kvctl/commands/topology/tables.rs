@@ -1,6 +1,6 @@
 //! The tables of `topology`, `keyspace list` and `gossip`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
@@ -82,12 +82,14 @@ fn shown_settings(topology: &TopologyView) -> Vec<&'static KeyspaceSetting> {
     settings
 }
 
-pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
+/// The last column has the number of each keyspace's Redis database, unless `databases` is empty.
+pub(super) fn keyspaces(topology: &TopologyView, databases: &BTreeMap<u64, String>) -> Answer {
     let settings = shown_settings(topology);
-    let keys = std::iter::once("name").chain(settings.iter().map(|setting| setting.key));
+    let database = (!databases.is_empty()).then_some("database");
+    let keys = std::iter::once("name").chain(settings.iter().map(|setting| setting.key)).chain(database);
     let titles: Vec<String> = keys.map(str::to_uppercase).collect();
     let columns: Vec<_> = titles.iter().map(String::as_str).collect();
-    let (mut table, rows) = (Table::default().left(&columns), admin_json::keyspaces(topology));
+    let (mut table, mut rows) = (Table::default().left(&columns), admin_json::keyspaces(topology));
     let cell = |form, value: &Value| match value {
         Value::Number(size) if form == SettingForm::Size => size_to_text(size.as_u64().unwrap_or_default()),
         Value::Null => "-".to_owned(),
@@ -97,8 +99,11 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
         }
         other => other.to_string(),
     };
-    for row in &rows {
+    for row in &mut rows {
+        let number = databases.iter().find(|(_, name)| row["name"] == **name).map(|(number, _)| number);
+        row["database"] = json!(number);
         let values = settings.iter().map(|setting| cell(setting.form, &row[setting.key]));
+        let values = values.chain(database.map(|_| or_dash(number)));
         table.row(std::iter::once(row["name"].as_str().unwrap_or_default().to_owned()).chain(values));
     }
     Answer::new(Exit::Ok, table.render(), json!({ "verb": "keyspace", "keyspaces": rows })).with_rows(rows)
