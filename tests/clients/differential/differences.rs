@@ -87,12 +87,6 @@ pub const DIFFERENCES: &[Difference] = &[
         is_error(ours, "syntax error") || is_error(ours, "not an integer")
     }),
     unlisted(&["WAITAOF"], AS_IN_7_2, &[], |_, _, theirs| is_error(theirs, "unknown command")),
-    difference(
-        &["PUBLISH", "SPUBLISH"],
-        "in a script or transaction, the reply is usually 1 if the cluster has several nodes",
-        &[],
-        |_, ours, theirs| (ours, theirs) == (&Reply::Integer(1), &Reply::Integer(0)),
-    ),
     unlisted(&["RANDOMKEY"], "the key is random", &[], same_type),
     difference(
         &["PFCOUNT"],
