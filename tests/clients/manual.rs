@@ -1,8 +1,10 @@
-//! Runs the programs of docs/application.md on three nodes, which are killed, paused and restarted in turn.
+//! Runs the programs of docs/application.md on the cluster of docs/operations/production.md, whose nodes are killed, paused and
+//! stopped in turn.
 //!
 //! Each block of code on the page begins with its file name in a comment. These files are put beside a *driver* from the folder
 //! `manual`, which reads lines of the form `FUNCTION NAME` and answers each with what it saw. A driver catches no errors.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::fd::OwnedFd;
@@ -11,15 +13,20 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 use libtest_mimic::Failed;
+use quorate_client::Credentials;
+use quorate_test_support::binary;
 use quorate_test_support::cluster::{Cluster, PATIENCE};
 use tempfile::TempDir;
 
-use crate::endpoints;
 use crate::install::{self, Installations, Missing};
 use crate::roster::{CLIENTS, Client, Language};
 
 const PAGE: &str = include_str!("../../docs/application.md");
 const NODES: usize = 3;
+/// The ports of `kvctl setup init`.
+const PORTS: [u16; 4] = [7379, HTTP_PORT, 7381, SENTINEL_PORT];
+const HTTP_PORT: u16 = 7380;
+const SENTINEL_PORT: u16 = 26379;
 /// The calls of each function before a fault, and again after it. Each has keys of its own, so that all nodes get some.
 const CALLS: usize = 6;
 
@@ -30,9 +37,9 @@ const STORE: Recipe = ("store", "NAME");
 const PYTHON_RECIPES: &[Recipe] = &[
     STORE,
     ("sessions", "NAME, then None"),
-    ("locks", "(True, False, False, True)"),
-    ("limits", "('within the limit', True)"),
-    ("orders", "(['order 2', 'order 1'], [])"),
+    ("orders", "([True, True, True, False, False], ['2', '1'], '0')"),
+    ("jobs", "True"),
+    ("scores", "7.0"),
 ];
 
 type Case = fn(&Programs, &mut Cluster);
@@ -40,7 +47,8 @@ type Case = fn(&Programs, &mut Cluster);
 /// The tests: the name of a client, a claim, and the function that checks it.
 pub const CASES: &[(&str, &str, Case)] = &[
     ("redis-py-8", "the_recipes_outlive_each_fault", python_recipes),
-    ("redis-py-8", "flags_follow_the_store_and_outlive_a_killed_node", flags),
+    ("redis-py-8", "the_feed_resumes_after_its_own_crash_and_that_of_a_node", feed),
+    ("redis-py-8", "clicks_are_recorded_without_a_majority", clicks),
     ("ioredis", "the_client_outlives_each_fault", client_alone),
     ("go-redis", "the_client_outlives_each_fault", client_alone),
     ("jedis", "the_client_outlives_each_fault", client_alone),
@@ -57,14 +65,45 @@ pub fn check(client: &Client, case: Case, installations: &Installations) -> Resu
         Ok(programs) => programs,
         Err(missing) => return missing.into_result(),
     };
-    // Without purges, a watch never reports that an expired key is gone.
-    let mut config = endpoints::config(NODES, "cluster = true") + "[repair]\npurge_delay = \"1h\"\n";
-    for k in 1..=NODES {
-        let id = format!("id = \"n{k}\"\n");
-        config = config.replace(&id, &format!("{id}http_addr = \"127.0.0.1:{}\"\n", 7600 + k));
-    }
-    case(&programs, &mut Cluster::start_config(&config, NODES));
+    case(&programs, &mut production_cluster());
     Ok(None)
+}
+
+/// The configuration and the users of `kvctl setup init`, moved to loopback and a temporary folder, and with the keyspaces of the page.
+fn production_cluster() -> Cluster {
+    let folder = tempfile::tempdir().unwrap();
+    let prod = folder.path().join("prod");
+    let init =
+        Command::new(binary("kvctl")).args(["setup", "init"]).arg(&prod).args(["n1", "n2", "n3"]).output();
+    assert!(init.as_ref().unwrap().status.success(), "{init:?}");
+    let read = |name: &str| fs::read_to_string(prod.join(name)).unwrap();
+    let mut config =
+        read("cluster.toml").replace("/var/log/quorate/", "").replace("listen_host = \"::\"", "");
+    for k in 1..=NODES {
+        for port in PORTS {
+            config = config.replace(&format!("n{k}:{port}"), &format!("@.{k}:{port}"));
+        }
+        config = config
+            .replace(&format!("id = \"n{k}\"\n"), &format!("id = \"n{k}\"\ndata_dir = \"data/n{k}\"\n"));
+    }
+    // A busy machine must change no reply.
+    let mut cluster = Cluster::prepare_shipped(&(config + "\n[limits]\nrequest_deadline = \"1m\"\n"), NODES);
+    for name in ["users.toml", "admin.secret", "app.secret"] {
+        cluster.write(name, &read(name));
+    }
+    cluster.run("cert init");
+    let tls = Credentials::default().with_ca(cluster.file("certs/ca.crt")).unwrap();
+    cluster.credentials = tls.with_user("admin", cluster.secret("admin").trim());
+    cluster.start_all();
+    for line in PAGE.lines().filter_map(|line| line.strip_prefix("$ kvctl keyspace ")) {
+        as_admin(&cluster, &format!("keyspace {line}"));
+    }
+    cluster
+}
+
+/// The output of `kvctl` with these words.
+fn as_admin(cluster: &Cluster, line: &str) -> String {
+    cluster.run(&format!("{line} --user admin --secret-file @admin.secret --timeout 1m")).stdout
 }
 
 fn client_alone(programs: &Programs, cluster: &mut Cluster) {
@@ -72,13 +111,13 @@ fn client_alone(programs: &Programs, cluster: &mut Cluster) {
 }
 
 fn python_recipes(programs: &Programs, cluster: &mut Cluster) {
-    let ran = cluster.kvctl(&["keyspace", "alter", "default", "--ordered", "--wait", "--timeout", "1m"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
     let mut drivers = outlive_each_fault(programs, cluster, PYTHON_RECIPES);
-    let sessions = &mut drivers[1];
-    assert_eq!(sessions.call("open_sessions", "all"), "[]", "the paused node has brought a session back");
+    let driver = &mut drivers[1];
+    assert_eq!(driver.call("open_sessions", "all"), "[]", "the paused node has brought a session back");
     let newest: Vec<String> = (5..25).rev().map(|number| number.to_string()).collect();
-    assert_eq!(sessions.call("many_orders", "ann"), newest.join(" "));
+    assert_eq!(driver.call("many_orders", "ann"), newest.join(" "));
+    assert_eq!(driver.call("rush", "teapot"), "5 of 16 placed, 0 left");
+    assert_eq!(driver.call("top", "ten"), "p11 p10 p9 p8 p7 p6 p5 p4 p3 p2");
 }
 
 /// Each recipe has a driver of its own, because only the first command of a client meets a fault.
@@ -104,38 +143,66 @@ fn outlive_each_fault(programs: &Programs, cluster: &mut Cluster, recipes: &[Rec
         }
     };
     phase("healthy", &mut || ());
-    phase("killed", &mut || cluster.kill(1));
+    let killed = primary(cluster);
+    phase("killed", &mut || cluster.kill(killed));
     cluster.start_all();
-    phase("paused", &mut || cluster.signal(2, "STOP"));
-    cluster.signal(2, "CONT");
+    let paused = primary(cluster);
+    phase("paused", &mut || cluster.signal(paused, "STOP"));
+    cluster.signal(paused, "CONT");
     cluster.await_whole();
-    phase("stopped", &mut || assert_eq!(cluster.terminate(3), Some(0)));
+    let stopped = primary(cluster);
+    phase("stopped", &mut || assert_eq!(cluster.terminate(stopped), Some(0)));
     drivers
 }
 
-fn flags(programs: &Programs, cluster: &mut Cluster) {
-    let kvctl = |cluster: &Cluster, line: &str| {
-        let ran = cluster.kvctl(&line.split(' ').chain(["--timeout", "1m"]).collect::<Vec<_>>());
-        assert_eq!(ran.code, 0, "{line}: {ran:?}");
+/// The node that the clients use.
+fn primary(cluster: &Cluster) -> usize {
+    let sentinel = cluster.at(SENTINEL_PORT);
+    let mut command = Command::new("redis-cli");
+    command.args(["-u", &format!("rediss://app:{}@{sentinel}", cluster.secret("app").trim()), "--cacert"]);
+    command.arg(cluster.file("certs/ca.crt")).args(["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"]);
+    let mut named = None;
+    cluster.await_that("a primary is named", || {
+        let reply = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        named = (1..=NODES).find(|&k| reply.trim().replace('\n', ":") == cluster.listener(k, PORTS[0]));
+        named.is_some()
+    });
+    named.unwrap()
+}
+
+fn feed(programs: &Programs, cluster: &mut Cluster) {
+    let expect = |cluster: &Cluster, driver: &mut Driver, line: &str, rows: &str| {
+        as_admin(cluster, line);
+        cluster.await_eq(|| driver.call("products", "all"), &rows.to_owned());
     };
-    kvctl(cluster, "keyspace create flags --wait");
-    kvctl(cluster, "put -k flags listed on");
     let mut driver = programs.start(cluster);
-    assert_eq!([driver.call("flags", "listed"), driver.call("flags", "unknown")], ["True", "False"]);
-    let mut expect = |cluster: &Cluster, line: &str, flag: &str, is_on: &str| {
-        kvctl(cluster, line);
-        cluster
-            .await_that(&format!("{flag} is {is_on} after {line}"), || driver.call("flags", flag) == is_on);
-    };
-    for end in ["put -k flags chat off", "del -k flags chat", "put -k flags chat on --ttl 1s"] {
-        expect(cluster, "put -k flags chat on --ttl 1h", "chat", "True");
-        expect(cluster, end, "chat", "False");
-    }
+    expect(cluster, &mut driver, "put -k db1 kettle steel", "kettle=steel");
+    expect(cluster, &mut driver, "put -k db1 mug blue", "kettle=steel mug=blue");
+    cluster.await_that("the feed has a cursor", || driver.call("has_cursor", "now") == "True");
+    // A new listing would remove this row, which the store does not have.
+    assert_eq!(driver.call("add_row", "own"), "None");
+    drop(driver);
+    as_admin(cluster, "del -k db1 kettle");
+    let mut driver = programs.start(cluster);
+    expect(cluster, &mut driver, "put -k db1 mug red", "mug=red own=row");
     // The watch begins at the first node.
     cluster.kill(1);
-    expect(cluster, "del -k flags listed", "listed", "False");
-    expect(cluster, "put -k flags chat on", "chat", "True");
-    expect(cluster, "truncate flags --yes", "chat", "False");
+    expect(cluster, &mut driver, "put -k db1 pot clay", "mug=red own=row pot=clay");
+    expect(cluster, &mut driver, "truncate db1 --yes", "");
+}
+
+fn clicks(programs: &Programs, cluster: &mut Cluster) {
+    let mut driver = programs.start(cluster);
+    cluster.kill(1);
+    cluster.signal(2, "STOP");
+    for page in ["a", "b", "c"] {
+        assert_eq!(driver.call("click", page), "None");
+    }
+    cluster.signal(2, "CONT");
+    cluster.start_all();
+    let rows = as_admin(cluster, "scan -k clicks -r all");
+    let pages: BTreeSet<_> = rows.lines().filter_map(|row| Some(row.split_once('\t')?.1)).collect();
+    assert_eq!(pages, ["a", "b", "c"].into(), "{rows}");
 }
 
 /// The files of the page and the drivers, built for one client.
@@ -153,9 +220,11 @@ impl Programs {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name).display().to_string();
         install::copied(&sources.join("manual"), folder.path())?;
-        for block in PAGE.split("```").skip(1).step_by(2).filter(|block| !block.starts_with("console")) {
-            let (_language, code) = block.split_once('\n').unwrap();
-            fs::write(path(code.split_whitespace().nth(1).unwrap()), code).unwrap();
+        for block in PAGE.split("```").skip(1).step_by(2) {
+            let (language, code) = block.split_once('\n').unwrap();
+            if !["console", "sh"].contains(&language) {
+                fs::write(path(code.split_whitespace().nth(1).unwrap()), code).unwrap();
+            }
         }
         let line = match client.language {
             Language::Python => {
@@ -190,15 +259,18 @@ impl Programs {
     }
 
     fn start(&self, cluster: &Cluster) -> Driver {
-        let addresses = |scheme: &str, ports: usize| {
-            let each = (1..=NODES).map(|k| format!("{scheme}{}", cluster.at((ports + k) as u16)));
+        let addresses = |scheme: &str, port: u16| {
+            let each = (1..=NODES).map(|k| format!("{scheme}{}", cluster.listener(k, port)));
             each.collect::<Vec<_>>().join(",")
         };
         let (ours, theirs) = UnixStream::pair().unwrap();
         ours.set_read_timeout(Some(PATIENCE)).unwrap();
         let mut command = Command::new(&self.line[0]);
         command.args(&self.line[1..]).current_dir(self.folder.path());
-        command.env("REDIS_NODES", addresses("", 7500)).env("HTTP_NODES", addresses("http://", 7600));
+        command
+            .env("SENTINELS", addresses("", SENTINEL_PORT))
+            .env("HTTP_NODES", addresses("https://", HTTP_PORT));
+        command.env("CA_FILE", cluster.file("certs/ca.crt")).env("SECRET", cluster.secret("app").trim());
         command.env("no_proxy", "*").env_remove("PYTHONDONTWRITEBYTECODE");
         command.stdin(OwnedFd::from(theirs.try_clone().unwrap())).stdout(OwnedFd::from(theirs));
         Driver { process: command.spawn().unwrap(), stream: BufReader::new(ours) }
