@@ -54,7 +54,7 @@ def rush(item: str) -> object:
     add_stock(item, item, 5)
     with ThreadPoolExecutor(8) as pool:
         placed = list(pool.map(lambda number: place_order(f"{item}/{number}", str(number), item, 1), range(16)))
-    return f"{sum(placed)} of {len(placed)} placed, {kv.get(f'stock:{item}')} left"
+    return f"{sum(placed)} of {len(placed)} placed, {kv.get(f'stock:{item}')!s} left"
 
 
 def jobs(name: str) -> object:
