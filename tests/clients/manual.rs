@@ -188,6 +188,8 @@ fn feed(programs: &Programs, cluster: &mut Cluster) {
     // The watch begins at the first node.
     cluster.kill(1);
     expect(cluster, &mut driver, "put -k db1 pot clay", "mug=red own=row pot=clay");
+    assert_eq!(driver.call("make_hash", "pot"), "None");
+    expect(cluster, &mut driver, "put -k db1 mug green", "mug=green own=row");
     expect(cluster, &mut driver, "truncate db1 --yes", "");
 }
 

@@ -13,7 +13,7 @@ from jobs import enqueue, run_next, serial
 from orders import add_stock, last_orders, place_order
 from scores import report, top_ten
 from sessions import log_in, log_out, user_of
-from store import kv
+from store import database, kv
 
 PRODUCTS = "products.db"
 tokens: list[str] = []
@@ -101,6 +101,10 @@ def products(_: str) -> object:
 
 def has_cursor(_: str) -> object:
     return bool(query("SELECT cursor FROM feed WHERE cursor != 'reset'"))
+
+
+def make_hash(key: str) -> None:
+    database(1).eval("redis.call('DEL', KEYS[1]) redis.call('HSET', KEYS[1], 'a', 'b')", 1, key)
 
 
 def add_row(key: str) -> None:
