@@ -86,7 +86,8 @@ fn production_cluster() -> Cluster {
         config = config
             .replace(&format!("id = \"n{k}\"\n"), &format!("id = \"n{k}\"\ndata_dir = \"data/n{k}\"\n"));
     }
-    // A busy machine must change no reply.
+    // A busy machine must change no reply, and no cursor may become too old.
+    config = config.replace("[repair]\n", "[repair]\npurge_delay = \"1h\"\n");
     let mut cluster = Cluster::prepare_shipped(&(config + "\n[limits]\nrequest_deadline = \"1m\"\n"), NODES);
     for name in ["users.toml", "admin.secret", "app.secret"] {
         cluster.write(name, &read(name));
