@@ -39,11 +39,11 @@ fn kind(keyspace: &KeyspaceSpec) -> &'static str {
     if keyspace.evicts_at_quota() {
         "serial keyspace that evicts its oldest keys, with scripts and commands on several keys"
     } else if keyspace.is_serial() {
-        "serial keyspace, with job queues, streams and commands on several keys"
+        "serial keyspace, with job queues and streams"
     } else if keyspace.is_cache() {
         "cache, which evicts its oldest keys"
     } else {
-        "ordinary keyspace; job queues, streams and commands on several keys need a serial one, as `replica --redis` has"
+        "ordinary keyspace; job queues and streams need a serial one, as `replica --redis` has"
     }
 }
 
