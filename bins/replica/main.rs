@@ -41,7 +41,7 @@ struct Args {
     /// With --single or --redis: evict the oldest keys to stay below this size, such as 256MiB. With --redis it counts for each database. Its data is in ~/.local/share/quorate-cache or quorate-redis-cache.
     #[arg(long, requires = "alone", value_name = "SIZE")]
     cache: Option<String>,
-    /// With --single: make the keyspace serial, for job queues, streams and commands on any keys. Its data is in ~/.local/share/quorate-serial.
+    /// With --single: make the keyspace serial, for job queues and streams. Its data is in ~/.local/share/quorate-serial.
     #[arg(long, requires = "alone", conflicts_with = "cache")]
     serial: bool,
     /// Configuration of the cluster. Else KV_CONFIG, ./cluster.toml, /etc/quorate/cluster.toml.

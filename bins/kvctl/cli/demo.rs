@@ -25,7 +25,7 @@ pub struct Demo {
     /// Round trip between the data centres, up to 400ms
     #[arg(long, value_parser = round_trip, requires = "datacenters", value_name = "TIME")]
     pub rtt: Option<Duration>,
-    /// Make the keyspace `default` serial, for job queues, streams and commands on any keys
+    /// Make the keyspace `default` serial, for job queues and streams
     #[arg(long)]
     pub serial: bool,
     /// Data directory, kept and reused [default: a temporary one, removed at the end]

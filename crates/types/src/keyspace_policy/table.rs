@@ -86,7 +86,7 @@ macro_rules! keyspace_settings {
             /// may then use any keys, and blocking commands, streams and large collections work. For an existing
             /// keyspace, run `kvctl keyspace alter`.
             serial: bool = false;
-                flag(Switch, "Run all requests one after another, for job queues, streams and commands on any keys; \
+                flag(Switch, "Run all requests one after another, for job queues and streams; \
                     `alter` can turn this on, but not off") protocol 7
             /// Keeps the keys in order, so that they can be listed by range, and a scan by prefix reads no others. This
             /// takes about 21 bytes of memory for each key. It can be turned on and off while the keyspace has data.
